@@ -173,7 +173,12 @@ internal sealed class RespConnection
             try
             {
                 if (cut is null)
+                {
+                    // As a rule only the batch is waited for: here, where waiting allocates nothing.
                     await ExecuteAsync();
+                    await Batch.RunAsync();
+                    await AnswerAsync();
+                }
             }
             catch (OperationCanceledException e) when (Holder.IsCut && e is not ConnectionAbortedException)
             {
@@ -236,7 +241,7 @@ internal sealed class RespConnection
             }
             else if (error is not null)
             {
-                _answers.Enqueue((call, writer => writer.Error(error)));
+                _answers.Enqueue((call, Refusal(error)));
             }
             else if (spec!.Plan is { } plan)
             {
@@ -261,8 +266,10 @@ internal sealed class RespConnection
         }
         Server.Counters.CountCommands(_commands.Count);
         _commands.Clear();
-        await FinishAsync();
     }
+
+    // Not in the loop: each command would pay for the closure.
+    private static Answer Refusal(string error) => writer => writer.Error(error);
 
     // The parser gives one array to commands of one name that follow each other.
     private CommandSpec? Find(byte[] name)
@@ -275,6 +282,11 @@ internal sealed class RespConnection
     private async Task FinishAsync()
     {
         await Batch.RunAsync();
+        await AnswerAsync();
+    }
+
+    private async Task AnswerAsync()
+    {
         ThrowIfCut();
         if (Batch.Bytes > Server.Settings.MaxOutputBytes)
         {

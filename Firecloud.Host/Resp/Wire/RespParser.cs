@@ -35,6 +35,7 @@ internal sealed class RespParser(int maxBytes)
     /// <summary>Bytes of memory that an argument takes beside its own.</summary>
     public const int ArgumentCost = 32;
 
+    private const int MaxArgumentsOfWhole = 8;
     private const int MaxArgumentsOfStrangers = 10;
     private const int MaxBulkOfStrangers = 16 * 1024;
 
@@ -73,6 +74,11 @@ internal sealed class RespParser(int maxBytes)
             {
                 if (input.IsEmpty)
                     return ParseStatus.NeedsMore;
+                if (!IsStranger && TryWhole(input.FirstSpan, out command) is > 0 and var length)
+                {
+                    input = input.Slice(length);
+                    return ParseStatus.Command;
+                }
                 var isArray = input.FirstSpan.Length > 0 ? input.FirstSpan[0] == '*' : First(input) == '*';
                 var begun = isArray ? TryBegin(ref input) : TryInline(ref input, out command);
                 if (!begun)
@@ -97,6 +103,49 @@ internal sealed class RespParser(int maxBytes)
         }
         return Error is null ? ParseStatus.NeedsMore : ParseStatus.Broken;
     }
+
+    // Most commands are short and lie whole in one piece of the buffer. Returns the bytes that it took; 0 leaves the command,
+    // and whatever may be wrong with it, to the general way.
+    private int TryWhole(ReadOnlySpan<byte> input, out byte[][] command)
+    {
+        command = [];
+        var (at, bytes) = (0, 0L);
+        var count = ReadLength(input, '*', ref at);
+        if (count is < 1 or > MaxArgumentsOfWhole)
+            return 0;
+        Span<Range> arguments = stackalloc Range[MaxArgumentsOfWhole];
+        foreach (ref var argument in arguments[..count])
+        {
+            var length = ReadLength(input, '$', ref at);
+            bytes += length + ArgumentCost;
+            if (length < 0 || length > input.Length - at - 2 || bytes > maxBytes)
+                return 0;
+            argument = at..(at + length);
+            at += length + 2;
+        }
+        command = new byte[count][];
+        command[0] = NameOf(input[arguments[0]]);
+        for (var i = 1; i < count; i++)
+            command[i] = input[arguments[i]].ToArray();
+        _given += bytes;
+        return at;
+    }
+
+    // A line of a sign and one to five digits, the first of which is not 0; else -1.
+    private static int ReadLength(ReadOnlySpan<byte> input, char sign, ref int at)
+    {
+        var line = input[at..];
+        if (line.Length < 4 || line[0] != sign || line[1] == '0')
+            return -1;
+        var (length, end) = (0, 1);
+        for (; end <= 5 && end < line.Length && char.IsAsciiDigit((char)line[end]); end++)
+            length = 10 * length + line[end] - '0';
+        at += end + 2;
+        return length > 0 && line[end..].StartsWith("\r\n"u8) ? length : -1;
+    }
+
+    // Mostly it is the same command as before: one array for all of them.
+    private byte[] NameOf(ReadOnlySpan<byte> name) => name.SequenceEqual(_name) ? _name : _name = name.ToArray();
 
     private static byte First(in ReadOnlySequence<byte> input)
     {
@@ -161,28 +210,13 @@ internal sealed class RespParser(int maxBytes)
         }
         if (input.Length < _bulk + 2L)
             return false;
-        var argument = Copy(input);
+        var argument = input.Slice(0, _bulk).ToArray();
         input = input.Slice(_bulk + 2L);
         if (_taken == _arguments.Length)
             Array.Resize(ref _arguments, (int)Math.Min(2L * _taken, _count));
         _arguments[_taken++] = argument;
         _bulk = -1;
         return true;
-    }
-
-    private byte[] Copy(in ReadOnlySequence<byte> input)
-    {
-        if (_bulk == 0)
-            return [];
-        // Mostly it is the same command as before: one array for all of them.
-        var first = input.FirstSpan;
-        if (_taken == 0 && first.Length >= _bulk && first[.._bulk].SequenceEqual(_name))
-            return _name;
-        var argument = new byte[_bulk];
-        input.Slice(0, _bulk).CopyTo(argument);
-        if (_taken == 0)
-            _name = argument;
-        return argument;
     }
 
     // Up to \r, which one more byte follows.

@@ -10,6 +10,9 @@ namespace Firecloud.Host.Resp;
 /// <param name="output">Where to.</param>
 internal sealed class RespWriter(IBufferWriter<byte> output)
 {
+    private const int MostOfHead = 24; // bytes
+    private const int MostInOnePiece = 512; // bytes of a value
+
     private static ReadOnlySpan<byte> End => "\r\n"u8;
 
     /// <summary>2 or 3.</summary>
@@ -66,9 +69,21 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
     /// <summary>Bytes.</summary>
     public void Bulk(ReadOnlySpan<byte> value)
     {
-        Head((byte)'$', value.Length);
-        Put(value);
-        Put(End);
+        if (value.Length > MostInOnePiece || IsMuted)
+        {
+            Head((byte)'$', value.Length);
+            Put(value);
+            Put(End);
+            return;
+        }
+        // Each piece takes the pipe's lock.
+        var room = output.GetSpan(MostOfHead + value.Length + End.Length);
+        var length = WriteHead(room, (byte)'$', value.Length);
+        value.CopyTo(room[length..]);
+        End.CopyTo(room[(length + value.Length)..]);
+        length += value.Length + End.Length;
+        output.Advance(length);
+        Written += length;
     }
 
     /// <summary>Text as UTF-8.</summary>
@@ -112,11 +127,16 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
 
     private void Head(byte kind, long number)
     {
-        Span<byte> line = stackalloc byte[24];
+        Span<byte> line = stackalloc byte[MostOfHead];
+        Put(line[..WriteHead(line, kind, number)]);
+    }
+
+    private static int WriteHead(Span<byte> line, byte kind, long number)
+    {
         line[0] = kind;
         Utf8Formatter.TryFormat(number, line[1..], out var digits);
         End.CopyTo(line[(1 + digits)..]);
-        Put(line[..(digits + 3)]);
+        return digits + 3;
     }
 
     private void Put(ReadOnlySpan<byte> bytes)
