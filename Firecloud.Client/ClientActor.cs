@@ -68,10 +68,6 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             case PendingRequest request:
                 Take(request);
                 break;
-            case IReadOnlyList<PendingRequest> batch:
-                foreach (var each in batch)
-                    Take(each);
-                break;
             case CancelRequest cancel:
                 Cancel(cancel.Pending);
                 break;
@@ -80,6 +76,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 break;
             case Frame frame:
                 OnFrame(frame);
+                frame.Release();
                 break;
             case PeerReachable peer:
                 OnPeer(peer.Peer, true);
@@ -101,6 +98,10 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 _flushing = false;
                 Send();
                 return;
+            case IReadOnlyList<PendingRequest> batch: // last: a test for this interface costs more than all others
+                foreach (var each in batch)
+                    Take(each);
+                break;
             default:
                 Unhandled(message);
                 return;
@@ -372,7 +373,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             {
                 var version = UdpTransport.PeerOf(Context.System, _nodes[member].Path.Address)?.Version;
                 var batch = new RequestBatch(_client, ++_serial, part).For(version);
-                _nodes[member].Tell(new Frame(_codec.Encode(batch)), Self);
+                new OutgoingFrame(_codec.EncodeToSpan(batch)).SendTo(_nodes[member], Self);
             }
         }
     }

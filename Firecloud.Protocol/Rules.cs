@@ -52,7 +52,7 @@ internal class Rules
     /// <summary>
     /// A replica refuses an Accept below the ballot of its own record (heardabove): it would not keep what it says ok to.
     /// </summary>
-    public virtual bool IsBelow(Ballot ballot, Record own) => ballot < own.Version.Ballot;
+    public virtual bool IsBelow(Ballot ballot, in RecordFacts own) => ballot < own.Version.Ballot;
 
     /// <summary>
     /// Everything but a Read promises (lookupnopromise): an older owner could still write between Lookup and Accept.
@@ -223,10 +223,12 @@ internal class Rules
     /// <summary>
     /// What is not held is not taken at or below the dropped version (nodropped): a late packet would bring it back.
     /// </summary>
-    public virtual bool IsTooOld(Record own, EntryVersion version, EntryVersion dropped) => !own.Held && version <= dropped;
+    public virtual bool IsTooOld(in RecordFacts own, EntryVersion version, EntryVersion dropped) =>
+        !own.Held && version <= dropped;
 
     /// <summary>What is too old to be taken is not heard of either (exchangefree): an exchange is no way around that.</summary>
-    public virtual bool IsTooOldToHear(Record own, EntryVersion version, EntryVersion dropped) => !own.Held && version <= dropped;
+    public virtual bool IsTooOldToHear(in RecordFacts own, EntryVersion version, EntryVersion dropped) =>
+        !own.Held && version <= dropped;
 
     /// <summary>
     /// A tombstone is dropped only when every member has accepted it, counted as in section 4 (dropquorum, dropsurvey): a member

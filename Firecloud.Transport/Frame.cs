@@ -1,3 +1,4 @@
+using System.Buffers;
 using System.Runtime.InteropServices;
 using System.Runtime.Serialization;
 using Akka.Actor;
@@ -14,7 +15,34 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     [ThreadStatic]
     private static Frame? _serialized;
 
+    private ReadOnlyMemory<byte> _bytes = Bytes;
+    private byte[]? _pooled;
     private volatile bool _isWritten;
+
+    /// <summary>One that came over the network.</summary>
+    /// <param name="bytes">The message.</param>
+    /// <param name="pooled">The pool's array that it lies in; null for none.</param>
+    internal Frame(ReadOnlyMemory<byte> bytes, byte[]? pooled)
+        : this(bytes) => _pooled = pooled;
+
+    /// <summary>The message, for who knows its layout.</summary>
+    public ReadOnlyMemory<byte> Bytes
+    {
+        get => _bytes;
+        init => _bytes = value;
+    }
+
+    /// <summary>
+    /// Its receiver has decoded it. One that came over the network may be empty from now on, and its array takes the next
+    /// message. Without this call the garbage collector takes it.
+    /// </summary>
+    internal void Release()
+    {
+        if (_pooled is not { } array)
+            return;
+        (_pooled, _bytes) = (null, default);
+        ArrayPool<byte>.Shared.Return(array);
+    }
 
     /// <summary>Akka has written it to an association.</summary>
     internal bool IsWritten => _isWritten;

@@ -40,7 +40,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new WaitingReplies(FrameWays.Of(Context.System).HasRoom, (gateway, batch) =>
         {
             _traces.End(batch);
-            gateway.Tell(_node.Encode(batch), Self);
+            _node.EncodeToSend(batch).SendTo(gateway, Self);
         });
         var settings = node.Settings;
         var limits = new CoordinatorLimits(settings.Gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
@@ -94,10 +94,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             case PendingRequest pending:
                 Take(pending);
                 break;
-            case IReadOnlyList<PendingRequest> batch:
-                foreach (var each in batch)
-                    Take(each);
-                break;
             case Frame frame:
                 if (!IsOfClient(frame) || _clients.IsNow(frame, Sender))
                     OnFrame(frame, Sender);
@@ -143,6 +139,10 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 LookAgain();
                 if (!TakeWaiting())
                     return;
+                break;
+            case IReadOnlyList<PendingRequest> batch: // last: a test for this interface costs more than all others
+                foreach (var each in batch)
+                    Take(each);
                 break;
             default:
                 Unhandled(message);
@@ -226,6 +226,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _node.Counters.CountBadFrame();
             return;
         }
+        frame.Release();
         switch (message)
         {
             case ReplicaAnswer answer when answer.From != _node.Self:
@@ -338,7 +339,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         foreach (var (member, batch) in output.ToCoordinator)
         {
             _node.Counters.RequestsForwarded++;
-            _node.Peers[member].Coordinator.Tell(_node.Encode(batch.For(_node.VersionOf(member))), Self);
+            _node.EncodeToSend(batch.For(_node.VersionOf(member))).SendTo(_node.Peers[member].Coordinator, Self);
         }
         _replies.SendWaiting();
         foreach (var (gateway, batch) in output.ToGateway)
@@ -348,7 +349,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void Send(uint members, ReplicaRequest request)
     {
         NodeTelemetry.RecordBatch(request.Items.Count);
-        Frame? frame = null;
+        var frame = members == 1u << _node.Self ? default : _node.EncodeToSend(request);
         for (var member = 0; member < _node.Peers.Count; member++)
         {
             if ((members >> member & 1) == 0)
@@ -362,7 +363,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 continue;
             }
             _node.Counters.ReplicaRequestsSent++;
-            replica.Tell(frame ??= _node.Encode(request), ActorRefs.NoSender);
+            frame.SendTo(replica, ActorRefs.NoSender);
         }
     }
 

@@ -12,6 +12,7 @@ using Firecloud.Actors.Watch;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Lanes;
 
 namespace Firecloud.Actors.Node;
 
@@ -46,9 +47,9 @@ internal sealed class NodeActor : UntypedActor
         var provider = ((ExtendedActorSystem)system).Provider;
         var ways = FrameWays.Of(system);
         // A disk may keep its reader waiting for longer than others wait for this node's signs of life.
-        var ofReplica = _node.Settings.Storage.IsOnDisk ? Dispatchers.DefaultDispatcherId : FrameWays.Lane;
+        var ofReplica = _node.Settings.Storage.IsOnDisk ? BlockingActorMailbox.Id : Mailboxes.DefaultMailboxId;
         var replica = Context.ActorOf(
-            Props.Create(() => new ReplicaActor(_node, _openStore)).WithDispatcher(ofReplica),
+            Props.Create(() => new ReplicaActor(_node, _openStore)).WithDispatcher(FrameWays.Lane).WithMailbox(ofReplica),
             "replica"
         );
         var coordinator = Context.ActorOf(

@@ -12,6 +12,7 @@ using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Lanes;
 
 namespace Firecloud.Actors.Replica;
 
@@ -67,6 +68,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     protected override void PreStart()
     {
         _pace = new Pace(Timers, TickMs, Math.Min(IdleTickMs, _node.Settings.CompareMs)) { IsBusy = true };
+        BlockingActorMailbox.SetQuick(Context, NeedsNoDisk);
         LookAtDisk();
         var self = Self;
         _store.StartScrub(found => self.Tell(new Scrubbed(_store, found), ActorRefs.NoSender));
@@ -102,6 +104,15 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         // A damaged store's exception goes on to the supervisor.
     }
 
+    // Promises are held in memory, and a flush only begins a sync. So gets at an owner wake no further thread.
+    private static bool NeedsNoDisk(object message) =>
+        message switch
+        {
+            Frame frame => Codec.HasOnlyConfirms(frame.Bytes.Span),
+            ReplicaRequest local => local.Items.All(i => i.Ask == ReplicaAsk.Confirm),
+            _ => message is Flush,
+        };
+
     private void Handle(object message)
     {
         switch (message)
@@ -111,6 +122,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 break;
             case Frame frame:
                 OnFrame(frame);
+                frame.Release();
                 break;
             case ChangesQuestion local:
                 _replica.OnChanges(local);

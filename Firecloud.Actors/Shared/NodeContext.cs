@@ -156,6 +156,9 @@ internal sealed class NodeContext
 
     public Frame Encode(object message) => new(_codec.Encode(message, ClusterId));
 
+    /// <summary>The same for what is sent before this thread encodes anything else: no copy is made.</summary>
+    public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId));
+
     /// <summary>Encodes what also members of no cluster, and of another one, have to understand.</summary>
     public Frame EncodeForAll(object message) => new(_codec.Encode(message));
 

@@ -56,19 +56,19 @@ internal sealed class MemoryRecordStore : IOpenStore
         PlaceOf(shard, key) is var place and > 0 ? _heap.Read(place) : StoredRecord.None;
 
     /// <inheritdoc/>
-    public StoredRecord GetBefore(int shard, Key key) =>
-        PlaceOf(shard, key) is var place and > 0 ? _heap.ReadVersion(place) : StoredRecord.None;
+    public RecordFacts GetFacts(int shard, Key key) =>
+        PlaceOf(shard, key) is var place and > 0 ? _heap.FactsAt(place, key) : default;
 
     /// <inheritdoc/>
-    public void Replace(int shard, Key key, in StoredRecord before, in StoredRecord after)
+    public void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after)
     {
         Invariant.That(MayOutrankPromises || after.Record.Version.Ballot <= _promised[shard]);
-        Invariant.That(after.Record.Held || before.Record.Held);
-        Change(shard, key, before.Record.Version, after);
+        Invariant.That(after.Record.Held || before.IsTombstone);
+        Change(shard, key, before, after);
     }
 
     /// <inheritdoc/>
-    public void Forget(int shard, Key key) => Change(shard, key, null, StoredRecord.None);
+    public void Forget(int shard, Key key) => Change(shard, key, GetFacts(shard, key), StoredRecord.None);
 
     /// <inheritdoc/>
     public Ballot GetPromised(int shard) => _promised[shard];
@@ -147,14 +147,12 @@ internal sealed class MemoryRecordStore : IOpenStore
     /// <inheritdoc/>
     public void Dispose() { }
 
-    // Expected is the version that the caller has seen; null where it does not care, not even about a value.
-    private void Change(int shard, Key key, EntryVersion? expected, in StoredRecord after)
+    private void Change(int shard, Key key, in RecordFacts before, in StoredRecord after)
     {
         Invariant.That(key.Shard(_promised.Length) == shard);
         var leaf = At(shard, key.Leaf) ??= new LeafIndex(_heap);
         var slot = leaf.Find(key);
-        var before = slot < 0 ? default : _heap.FactsAt(leaf[slot], key);
-        Invariant.That(expected is null || (expected == before.Version && (after.Record.Held || before.IsTombstone)));
+        Invariant.That(before.Version == (slot < 0 ? EntryVersion.None : _heap.VersionAt(leaf[slot])));
         var now = RecordFacts.Of(key, after);
         Count += (after.Record.Held ? 1 : 0) - (slot < 0 ? 0 : 1);
         if (after.Record.Held && slot < 0)

@@ -6,19 +6,6 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>What rests on a record beside the record itself.</summary>
-/// <param name="Version">Its version.</param>
-/// <param name="Digest">Its part of the hash tree; 0 for none.</param>
-/// <param name="IsTombstone">It is to be tidied away.</param>
-/// <param name="Expires">When its value expires; 0 for never.</param>
-internal readonly record struct RecordFacts(EntryVersion Version, ulong Digest, bool IsTombstone, long Expires)
-{
-    public static RecordFacts Of(Key key, in StoredRecord stored) =>
-        stored.Record is { Held: true } record
-            ? new RecordFacts(record.Version, record.Digest(key), record.IsTombstone, record.Expires)
-            : default;
-}
-
 /// <summary>A record with its mark "heard", to bytes and back.</summary>
 internal static class PackedRecord
 {
@@ -50,10 +37,10 @@ internal static class PackedRecord
     }
 
     /// <summary>The same, but only the version: both forms begin with their flags and with it.</summary>
-    public static StoredRecord ReadVersion(ref ByteReader reader)
+    public static EntryVersion ReadVersion(ref ByteReader reader)
     {
-        var isHeard = IsHeard(reader.Byte());
-        return StoredRecord.OfVersion(reader.Version(), isHeard);
+        reader.Byte();
+        return reader.Version();
     }
 
     /// <summary>The same, but only what is asked at each write.</summary>
@@ -61,15 +48,13 @@ internal static class PackedRecord
     {
         if (reader.Next < OfBlindPut)
             return RecordCodec.ReadFacts(ref reader, key);
-        reader.Byte();
-        var version = reader.Version();
-        reader.Id();
-        return new RecordFacts(
-            version,
-            HashTree.DigestOf(key, version, reader.Span(), isTombstone: false, expiresAt: 0),
-            false,
-            0
-        );
+        var (isHeard, version, _) = (IsHeard(reader.Byte()), reader.Version(), reader.Id());
+        var value = reader.Span();
+        return new RecordFacts(version, HashTree.DigestOf(key, version, value, isTombstone: false, expiresAt: 0))
+        {
+            Heard = isHeard,
+            ValueBytes = value.Length,
+        };
     }
 
     private static bool IsHeard(byte flags) => (flags & RecordCodec.HeardFlag) != 0;

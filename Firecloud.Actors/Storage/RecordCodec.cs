@@ -1,7 +1,8 @@
 // RecordCodec.cs - a record as it is on disk: docs/storage-format.md has the layout, GoldenRowsTests some bytes of it.
 //
 // What replicas send each other looks alike and is apart from this (Wire/ReplicaCodec): a message may get another form with the
-// next version of the protocol, while what is on disk stays until a new format of the store.
+// next version of the protocol, while what is on disk stays until a new format of the store. Only the list of writers is the
+// same bytes in both (Wire/PackedWriters).
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
@@ -11,8 +12,6 @@ internal static class RecordCodec
 {
     /// <summary>Of the first byte: the record was only heard of. The version follows it.</summary>
     public const byte HeardFlag = (byte)Parts.Heard;
-
-    private const byte HasBallotOfRecord = 0x80;
 
     [Flags]
     private enum Parts : byte
@@ -33,7 +32,7 @@ internal static class RecordCodec
     public static void Write(ByteWriter writer, in StoredRecord stored)
     {
         var record = stored.Record;
-        Invariant.That(record.Held && !stored.Withheld && record.Writers.Count <= Record.WritersKept);
+        Invariant.That(record.Held && !stored.Withheld);
         writer.Byte((byte)PartsOf(stored));
         writer.Version(record.Version);
         if (record.Modified != record.Version)
@@ -44,10 +43,7 @@ internal static class RecordCodec
             writer.Expiry(record.ExpiresAt, record.LeaseMs);
         if (record.Previous is not null)
             writer.Bytes(record.Previous);
-        writer.Version(record.Forgotten);
-        writer.Byte((byte)record.Writers.Count);
-        foreach (var each in record.Writers)
-            Write(writer, each, record.Version.Ballot);
+        record.PackedWriters.WriteTo(writer);
     }
 
     /// <exception cref="MalformedBytesException">They are of another form.</exception>
@@ -69,8 +65,7 @@ internal static class RecordCodec
             LeaseMs = leaseMs,
             KeepsPrevious = Has(Parts.KeepsPrevious),
             Previous = Has(Parts.Previous) ? reader.Bytes() : null,
-            Forgotten = reader.Version(),
-            Writers = ReadWriters(ref reader, version.Ballot),
+            PackedWriters = PackedWriters.Read(ref reader),
         };
         return new StoredRecord(record, Has(Parts.Heard));
 
@@ -87,12 +82,14 @@ internal static class RecordCodec
         var isTombstone = (parts & Parts.Value) == 0;
         var value = isTombstone ? default : reader.Span();
         var expiresAt = (parts & Parts.Expires) != 0 ? reader.Expiry(out _) : 0;
-        return new RecordFacts(
-            version,
-            HashTree.DigestOf(key, version, value, isTombstone, expiresAt),
-            isTombstone,
-            isTombstone ? 0 : expiresAt
-        );
+        var previous = (parts & Parts.Previous) != 0 ? reader.Span() : default;
+        return new RecordFacts(version, HashTree.DigestOf(key, version, value, isTombstone, expiresAt))
+        {
+            Heard = (parts & Parts.Heard) != 0,
+            IsTombstone = isTombstone,
+            Expires = isTombstone ? 0 : expiresAt,
+            ValueBytes = value.Length + previous.Length,
+        };
     }
 
     private static Parts PartsOf(in StoredRecord stored)
@@ -107,42 +104,5 @@ internal static class RecordCodec
             | If(record.Previous is not null, Parts.Previous);
 
         static Parts If(bool has, Parts part) => has ? part : Parts.None;
-    }
-
-    // Most writers share the record's ballot: then only the sequence is written.
-    private static void Write(ByteWriter writer, in Writer each, Ballot ballot)
-    {
-        var isOfRecord = each.Version.Ballot == ballot;
-        writer.Byte((byte)((byte)each.Outcome | (isOfRecord ? HasBallotOfRecord : 0)));
-        writer.Id(each.Id);
-        if (isOfRecord)
-            writer.Varint(each.Version.Sequence);
-        else
-            writer.Version(each.Version);
-        writer.Signed(each.Number);
-    }
-
-    private static WriterList ReadWriters(ref ByteReader reader, Ballot ballot)
-    {
-        var count = reader.Byte();
-        if (count > Record.WritersKept)
-            throw new MalformedBytesException($"{count} writers, at most {Record.WritersKept} are kept.");
-        if (count == 1)
-            return [ReadWriter(ref reader, ballot)];
-        var writers = new Writer[count];
-        for (var i = 0; i < count; i++)
-            writers[i] = ReadWriter(ref reader, ballot);
-        return new WriterList(writers);
-    }
-
-    private static Writer ReadWriter(ref ByteReader reader, Ballot ballot)
-    {
-        var head = reader.Byte();
-        var outcome = (Outcome)(head & ~HasBallotOfRecord);
-        if (outcome is < Outcome.Applied or > Outcome.TooLarge)
-            throw new MalformedBytesException($"Outcome {(byte)outcome}.");
-        var id = reader.Id();
-        var version = (head & HasBallotOfRecord) != 0 ? new EntryVersion(ballot, reader.Varint()) : reader.Version();
-        return new Writer(id, version, outcome, reader.Signed());
     }
 }

@@ -97,18 +97,16 @@ internal sealed class RecordHeap
     {
         if (IsObject(place))
             return ObjectAt(place).Stored;
-        var reader = ReaderAt(place);
-        reader.Span();
+        var reader = ReaderBehindKey(place);
         return PackedRecord.Read(ref reader);
     }
 
-    /// <summary>A record of which only the version may be there: see <see cref="IRecordStore.GetBefore"/>.</summary>
-    public StoredRecord ReadVersion(long place)
+    /// <summary>The version of a record.</summary>
+    public EntryVersion VersionAt(long place)
     {
         if (IsObject(place))
-            return ObjectAt(place).Stored;
-        var reader = ReaderAt(place);
-        reader.Span();
+            return ObjectAt(place).Stored.Record.Version;
+        var reader = ReaderBehindKey(place);
         return PackedRecord.ReadVersion(ref reader);
     }
 
@@ -119,8 +117,7 @@ internal sealed class RecordHeap
     {
         if (IsObject(place))
             return RecordFacts.Of(key, ObjectAt(place).Stored);
-        var reader = ReaderAt(place);
-        reader.Span();
+        var reader = ReaderBehindKey(place);
         return PackedRecord.ReadFacts(ref reader, key);
     }
 
@@ -187,6 +184,13 @@ internal sealed class RecordHeap
     private int UnitsAt(long place) => BinaryPrimitives.ReadUInt16LittleEndian(At(place));
 
     private ByteReader ReaderAt(long place) => new(At(place)[HeadBytes..], Votes.MaxMembers, 0);
+
+    private ByteReader ReaderBehindKey(long place)
+    {
+        var reader = ReaderAt(place);
+        reader.Span();
+        return reader;
+    }
 
     private long Keep(Key key, in StoredRecord stored)
     {

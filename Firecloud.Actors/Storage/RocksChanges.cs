@@ -7,6 +7,8 @@ namespace Firecloud.Actors.Storage;
 /// </summary>
 internal sealed class RocksChanges
 {
+    private const int MostReused = 1024; // records
+
     /// <summary>A key's record; not held where it was removed.</summary>
     /// <param name="Shard">The key's shard.</param>
     /// <param name="Stored">The record as it is now.</param>
@@ -14,10 +16,10 @@ internal sealed class RocksChanges
     /// <param name="ExpiredBefore">When the value before all this expired, 0 for never: its entry in that table goes.</param>
     public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long ExpiredBefore);
 
-    public Dictionary<Key, Entry> Records { get; } = [];
+    public Dictionary<Key, Entry> Records { get; private init; } = [];
 
     /// <summary>By place: <see cref="LeafJournal"/>.</summary>
-    public Dictionary<int, LeafState> Leaves { get; } = [];
+    public Dictionary<int, LeafState> Leaves { get; private init; } = [];
 
     public Dictionary<int, Ballot> Promised { get; } = [];
 
@@ -33,8 +35,17 @@ internal sealed class RocksChanges
     public long Garbage { get; set; }
 
     /// <summary>Bytes on disk that a record leaves behind, about.</summary>
-    public static long GarbageOf(Key key, Record before) =>
-        100 + key.Span.Length + (before.Value?.Length ?? 0) + (before.Previous?.Length ?? 0);
+    public static long GarbageOf(Key key, in RecordFacts before) => 100 + key.Length + before.ValueBytes;
+
+    /// <summary>One without any changes, once these are synced. It takes over the tables, unless they have grown large.</summary>
+    public RocksChanges Emptied()
+    {
+        if (Records.Capacity > MostReused)
+            return new RocksChanges();
+        Records.Clear();
+        Leaves.Clear();
+        return new RocksChanges { Records = Records, Leaves = Leaves };
+    }
 
     public bool IsEmpty =>
         Records.Count == 0

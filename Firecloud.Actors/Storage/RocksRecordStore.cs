@@ -5,9 +5,9 @@
 // READS    see what gathers, then what is being written, then the disk.
 // MEMORY   promises, dropped versions, lives and hash trees are held (12 bytes per leaf); records are not. A leaf's hash and
 //          number of keys are kept in the same batch as its records (LeafJournal), so that opening reads no records. And some
-//          records
-//          that were used lately.
+//          records that were used lately.
 // WATCH    a sync that failed ends the store: RocksDB may or may not have kept the batch.
+using System.Runtime.InteropServices;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 
@@ -33,7 +33,7 @@ internal sealed class RocksRecordStore : IOpenStore
     private long _count;
     private RocksChanges _pending = new();
     private RocksChanges _written = new(); // of the last sync, under way or done
-    private readonly RecordCache _cache = new(4096);
+    private readonly RecordCache _cache;
     private readonly SyncThread _thread;
     private Task _sync = Task.CompletedTask;
     private volatile Exception? _failure;
@@ -55,6 +55,7 @@ internal sealed class RocksRecordStore : IOpenStore
         _dropped = new EntryVersion[_shards];
         _scrubBytesPerSecond = options.ScrubBytesPerSecond;
         _tombstones = new TombstoneList(options.TombstonesHeld);
+        _cache = new RecordCache(options.RecordCacheBytes);
         options.Check();
         _folder = RocksFolder.OpenWhole(options);
         try
@@ -150,18 +151,23 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    public void Replace(int shard, Key key, in StoredRecord before, in StoredRecord after)
+    /// <exception cref="DamagedStoreException">The record is not what was written.</exception>
+    public RecordFacts GetFacts(int shard, Key key) =>
+        Usable(_cache).TryGetFacts(key, out var facts) ? facts : RecordFacts.Of(key, Get(shard, key));
+
+    /// <inheritdoc/>
+    public void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after)
     {
-        Invariant.That(after.Record.Held || before.Record.IsTombstone);
+        Invariant.That(after.Record.Held || before.IsTombstone);
         Invariant.That(after.Record.Version.Ballot <= Usable(_promised)[shard]);
-        Change(shard, key, before.Record, after);
+        Change(shard, key, before, after);
     }
 
     /// <inheritdoc/>
     /// <exception cref="DamagedStoreException">The record is not what was written.</exception>
     public void Forget(int shard, Key key)
     {
-        var before = Get(shard, key).Record;
+        var before = GetFacts(shard, key);
         if (before.Held)
             Change(shard, key, before, StoredRecord.None);
     }
@@ -295,7 +301,7 @@ internal sealed class RocksRecordStore : IOpenStore
         if (Usable(_pending).IsEmpty)
             return new ValueTask(_sync);
         Invariant.That(_sync.IsCompleted); // one at a time
-        (_written, _pending) = (_pending, new RocksChanges());
+        (_written, _pending) = (_pending, _written.Emptied());
         var changes = _written;
         _sync = _thread.Begin(() => Write(changes));
         return new ValueTask(_sync);
@@ -366,17 +372,17 @@ internal sealed class RocksRecordStore : IOpenStore
         }
     }
 
-    private void Change(int shard, Key key, Record before, in StoredRecord after)
+    private void Change(int shard, Key key, in RecordFacts before, in StoredRecord after)
     {
         Invariant.That(key.Shard(_shards) == shard);
         var at = At(shard, key.Leaf);
         var change = (after.Record.Held ? 1 : 0) - (before.Held ? 1 : 0);
         _counts[at] += change;
         _count += change;
-        _trees[shard].Replace(key, before, after.Record);
-        var again = _pending.Records.TryGetValue(key, out var entry);
+        _trees[shard].Replace(key.Leaf, before.Digest, RecordFacts.Of(key, after).Digest);
+        ref var entry = ref CollectionsMarshal.GetValueRefOrAddDefault(_pending.Records, key, out var again);
         var wasTombstone = before.IsTombstone || (again && entry.WasTombstone);
-        _pending.Records[key] = new RocksChanges.Entry(shard, after, wasTombstone, again ? entry.ExpiredBefore : before.Expires);
+        entry = new RocksChanges.Entry(shard, after, wasTombstone, again ? entry.ExpiredBefore : before.Expires);
         if (after.Record.Expires != 0)
             _expiresFrom = Math.Min(_expiresFrom, after.Record.Expires);
         _pending.Leaves[at] = new LeafState(_trees[shard][key.Leaf], _counts[at]);

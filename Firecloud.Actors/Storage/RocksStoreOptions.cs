@@ -79,6 +79,9 @@ internal sealed record RocksStoreOptions
         init => field = value == 0 ? 0 : AtLeastOneMiB(value);
     } = 4L << 20;
 
+    /// <summary>Bytes for records that were used lately: <see cref="RecordCache"/>.</summary>
+    internal int RecordCacheBytes => (int)Math.Min(BlockCacheBytes / 8, 128 << 20);
+
     /// <summary>How many tombstones are held in memory.</summary>
     internal int TombstonesHeld { get; init; } = 10_000;
 

@@ -105,7 +105,7 @@ internal static class DurableBench
                             Modified = version,
                             Value = new byte[100],
                         };
-                        store.Replace(key.Shard(256), key, store.Get(key.Shard(256), key), new StoredRecord(record, false));
+                        store.Replace(key.Shard(256), key, store.GetFacts(key.Shard(256), key), new StoredRecord(record, false));
                         await store.SyncAsync();
                         took.Add(clock.Elapsed.TotalMilliseconds);
                     }

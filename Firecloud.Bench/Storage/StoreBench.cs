@@ -165,7 +165,7 @@ internal static class StoreBench
             Value = value,
             Writers = [writer],
         };
-        store.Replace(key.Shard(Shards), key, store.Get(key.Shard(Shards), key), new StoredRecord(record, false));
+        store.Replace(key.Shard(Shards), key, store.GetFacts(key.Shard(Shards), key), new StoredRecord(record, false));
     }
 
     // Bytes that this process caused to be written to disk; 0 where the system does not say.

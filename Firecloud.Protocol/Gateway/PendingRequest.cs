@@ -1,3 +1,5 @@
+using System.Runtime.CompilerServices;
+
 namespace Firecloud.Protocol;
 
 /// <summary>A request that a gateway has taken and not yet answered. The edges derive from it to get the answer.</summary>
@@ -6,6 +8,10 @@ namespace Firecloud.Protocol;
 /// <param name="timeoutMs">Time to answer, in milliseconds; then it is refused or unknown.</param>
 public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
 {
+    // Few have these, and they are large.
+    private readonly StrongBox<(RequestId, EntryVersion)>? _repeated;
+    private readonly StrongBox<EntryVersion>? _least;
+
     /// <summary>The key.</summary>
     public Key Key { get; } = key;
 
@@ -18,13 +24,21 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// <summary>
     /// Set where others may have tried the same request before (kv739): its id and the floor noted by the first.
     /// </summary>
-    public (RequestId Id, EntryVersion Floor)? Repeated { get; init; }
+    public (RequestId Id, EntryVersion Floor)? Repeated
+    {
+        get => _repeated?.Value;
+        init => _repeated = value is { } known ? new(known) : null;
+    }
 
     /// <summary>See <see cref="Request.TraceParent"/>.</summary>
     internal string? TraceParent { get; set; }
 
     /// <summary>It is run under a ballot of this version's epoch or a later one, and writes above it.</summary>
-    internal EntryVersion Least { get; init; }
+    internal EntryVersion Least
+    {
+        get => _least?.Value ?? EntryVersion.None;
+        init => _least = new(value);
+    }
 
     internal RequestId Id { get; set; }
 

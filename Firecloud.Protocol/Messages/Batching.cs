@@ -68,6 +68,9 @@ internal static class Batching
         if (start < items.Count)
             yield return Part(start, items.Count);
 
-        IReadOnlyList<T> Part(int from, int to) => from == 0 && to == items.Count ? items : [.. items.Skip(from).Take(to - from)];
+        IReadOnlyList<T> Part(int from, int to) =>
+            from == 0 && to == items.Count ? items
+            : items is T[] array ? array[from..to]
+            : [.. items.Skip(from).Take(to - from)];
     }
 }

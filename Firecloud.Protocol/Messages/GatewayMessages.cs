@@ -89,6 +89,8 @@ internal enum ReplyStatus : byte
 /// <summary>A coordinator's answer to one request.</summary>
 internal sealed record Reply
 {
+    private readonly object? _given; // boxed: few have one, and it is large
+
     /// <summary>The request.</summary>
     public required RequestId Id { get; init; }
 
@@ -134,7 +136,11 @@ internal sealed record Reply
     public bool Kept { get; init; }
 
     /// <summary>Deposed: the version that this attempt was given; none where it was given none, or nobody knows.</summary>
-    public EntryVersion Given { get; init; }
+    public EntryVersion Given
+    {
+        get => (EntryVersion?)_given ?? EntryVersion.None;
+        init => _given = value.IsNone ? null : value;
+    }
 
     /// <summary>NoQuorum: the votes that the coordinator can reach.</summary>
     public int VotesReachable { get; init; }

@@ -44,9 +44,7 @@ public sealed class Record
     /// <summary>The key is not held.</summary>
     public static readonly Record None = new();
 
-    // A replica holds millions of them, and most are as a blind put left them: those take one object besides their value.
-    private readonly RequestId _onlyWriter; // of Version, Applied, without a number; default for none
-    private readonly Rest? _rest; // shared by those that only forget all before them
+    private readonly Rest? _rest; // most have none
 
     /// <summary>The record's place in the key's order. To be set first.</summary>
     public EntryVersion Version { get; init; }
@@ -57,11 +55,11 @@ public sealed class Record
     /// </summary>
     public EntryVersion Modified
     {
-        get => _rest is { HasModified: true } ? _rest.Modified : Version;
+        get => _rest?.Modified ?? Version;
         init
         {
             if (value != Version)
-                (_rest = Rest.OwnOf(_rest)).SetModified(value);
+                (_rest ??= new Rest()).Modified = value;
         }
     }
 
@@ -75,7 +73,7 @@ public sealed class Record
         init
         {
             if (value != 0)
-                (_rest = Rest.OwnOf(_rest)).ExpiresAt = value;
+                (_rest ??= new Rest()).ExpiresAt = value;
         }
     }
 
@@ -89,38 +87,26 @@ public sealed class Record
         init
         {
             if (value != 0)
-                (_rest = Rest.OwnOf(_rest)).LeaseMs = value;
+                (_rest ??= new Rest()).LeaseMs = value;
         }
     }
 
     /// <summary>The last few decided requests, oldest first, at most <see cref="WritersKept"/>.</summary>
-    public WriterList Writers
+    public IReadOnlyList<Writer> Writers
     {
-        get =>
-            _onlyWriter != default
-                ? [new Writer(_onlyWriter, Version, Outcome.Applied, 0)]
-                : new WriterList(_rest?.Writers ?? []);
-        init
-        {
-            if (value.Count == 1 && value[0] == new Writer(value[0].Id, Version, Outcome.Applied, 0) && value[0].Id != default)
-                _onlyWriter = value[0].Id;
-            else if (value.Count > 0)
-                (_rest = Rest.OwnOf(_rest)).Writers = value.ToArray();
-        }
+        get => PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]).ToArray();
+        init => PackedWriters = PackedWriters.Of(Version.Ballot, Forgotten, [.. value]);
     }
 
     /// <summary>The highest version whose id fell off <see cref="Writers"/>.</summary>
     public EntryVersion Forgotten
     {
-        get => _rest is { ForgetsAllBefore: true } ? Version.Before : _rest?.Forgotten ?? EntryVersion.None;
-        init
-        {
-            if (value == Version.Before)
-                _rest = Rest.ForgettingAllBefore(_rest);
-            else if (!value.IsNone)
-                (_rest = Rest.OwnOf(_rest)).Forgotten = value;
-        }
+        get => PackedWriters.Forgotten;
+        init => PackedWriters = PackedWriters.Of(Version.Ballot, value, [.. Writers]);
     }
+
+    /// <summary>Both, as they are kept.</summary>
+    internal PackedWriters PackedWriters { get; init; }
 
     /// <summary>True when <see cref="Previous"/> is the value before the last of <see cref="Writers"/> (rule 7).</summary>
     public bool KeepsPrevious
@@ -129,7 +115,7 @@ public sealed class Record
         init
         {
             if (value)
-                (_rest = Rest.OwnOf(_rest)).KeepsPrevious = true;
+                (_rest ??= new Rest()).KeepsPrevious = true;
         }
     }
 
@@ -140,7 +126,7 @@ public sealed class Record
         init
         {
             if (value is not null)
-                (_rest = Rest.OwnOf(_rest)).Previous = value;
+                (_rest ??= new Rest()).Previous = value;
         }
     }
 
@@ -157,7 +143,7 @@ public sealed class Record
     public EntryVersion Visible => Value is null ? EntryVersion.None : Modified;
 
     /// <summary>About how many bytes it takes in memory.</summary>
-    internal long BytesHeld => 130 + (_rest?.BytesHeld ?? 0) + (Value?.Length ?? 0);
+    internal long BytesHeld => 130 + PackedWriters.Length + (_rest?.BytesHeld ?? 0) + (Value?.Length ?? 0);
 
     /// <summary>
     /// Equal for two replicas' records of a key that have the same version and value; the mark "heard" is not part of it.
@@ -180,8 +166,7 @@ public sealed class Record
             Value = Value,
             ExpiresAt = expiresAt ?? ExpiresAt,
             LeaseMs = LeaseMs,
-            Writers = Writers,
-            Forgotten = Forgotten,
+            PackedWriters = WritersUnder(version.Ballot),
             KeepsPrevious = KeepsPrevious,
             Previous = Previous,
         };
@@ -195,8 +180,7 @@ public sealed class Record
         {
             Version = Version,
             Modified = Modified,
-            Writers = Writers,
-            Forgotten = Forgotten,
+            PackedWriters = PackedWriters,
         };
 
     /// <summary>The tombstone that an owner writes, by no request, once the value has expired.</summary>
@@ -206,8 +190,7 @@ public sealed class Record
         {
             Version = version,
             Modified = version,
-            Writers = Writers,
-            Forgotten = Forgotten,
+            PackedWriters = WritersUnder(version.Ballot),
         };
 
     /// <summary>
@@ -220,8 +203,8 @@ public sealed class Record
     /// <summary>Finds what a request came to, while its id is on the list.</summary>
     internal bool TryFindWriter(RequestId request, out Writer writer)
     {
-        var writers = Writers;
-        for (var i = writers.Count - 1; i >= 0; i--)
+        var writers = PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]);
+        for (var i = writers.Length - 1; i >= 0; i--)
         {
             writer = writers[i];
             if (writer.Id == request)
@@ -237,17 +220,15 @@ public sealed class Record
     /// <param name="decision">What the operation came to.</param>
     public Record After(EntryVersion version, RequestId request, in Decision decision)
     {
-        var (before, forgotten) = (Writers, Forgotten);
-        var kept = Math.Min(before.Count, WritersKept - 1);
-        var writers = new Writer[kept + 1];
-        for (var i = 0; i < before.Count; i++)
-        {
-            if (i < before.Count - kept)
-                forgotten = EntryVersion.Max(forgotten, before[i].Version);
-            else
-                writers[i - (before.Count - kept)] = before[i];
-        }
+        Span<Writer> writers = stackalloc Writer[WritersKept + 1];
+        writers = writers[..(PackedWriters.Unpack(Version.Ballot, writers).Length + 1)];
         writers[^1] = new Writer(request, version, decision.Outcome, decision.Number);
+        var forgotten = Forgotten;
+        if (writers.Length > WritersKept)
+        {
+            forgotten = EntryVersion.Max(forgotten, writers[0].Version);
+            writers = writers[1..];
+        }
         return new Record
         {
             Version = version,
@@ -255,8 +236,7 @@ public sealed class Record
             Value = decision.Writes ? decision.Value : Value,
             ExpiresAt = decision.Writes ? decision.ExpiresAt : ExpiresAt,
             LeaseMs = decision.Writes ? decision.LeaseMs : LeaseMs,
-            Writers = new WriterList(writers),
-            Forgotten = forgotten,
+            PackedWriters = PackedWriters.Of(version.Ballot, forgotten, writers),
             KeepsPrevious = decision.KeepsPrevious,
             Previous = decision.KeepsPrevious ? Value : null,
         };
@@ -274,13 +254,16 @@ public sealed class Record
             Value = decision.Value,
             ExpiresAt = decision.ExpiresAt,
             LeaseMs = decision.LeaseMs,
-            Writers = [new Writer(request, version, decision.Outcome, decision.Number)],
-            Forgotten = version.Before,
+            PackedWriters = PackedWriters.Of(
+                version.Ballot,
+                version.Before,
+                [new Writer(request, version, decision.Outcome, decision.Number)]
+            ),
         };
 
     /// <summary>A record with a value, as a blind put without an expiry leaves it.</summary>
     /// <param name="version">Its version.</param>
-    /// <param name="request">The request's id; not 0.</param>
+    /// <param name="request">The request's id.</param>
     /// <param name="value">Its value.</param>
     internal static Record OfBlindPut(EntryVersion version, RequestId request, byte[] value) =>
         Blind(version, request, Decision.Write(value, expiresAt: 0, keepsPrevious: false));
@@ -289,51 +272,26 @@ public sealed class Record
     /// <param name="request">The request's id.</param>
     internal bool IsOfBlindPut(out RequestId request)
     {
-        request = _onlyWriter;
-        return request != default && Value is not null && _rest is { IsOfBlindPut: true };
+        request = default;
+        if (Value is null || _rest is not null || !PackedWriters.TryUnpackOnly(Version.Ballot, out var only))
+            return false;
+        request = only.Id;
+        return only == new Writer(request, Version, Outcome.Applied, 0) && Forgotten == Version.Before;
     }
 
-    /// <summary>What a blind put leaves nothing of.</summary>
+    private PackedWriters WritersUnder(Ballot ballot) =>
+        PackedWriters.Of(ballot, Forgotten, PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]));
+
+    /// <summary>What a plain put leaves nothing of.</summary>
     private sealed class Rest
     {
-        private static readonly Rest OnlyForgetsAllBefore = new() { ForgetsAllBefore = true };
-
-        public bool ForgetsAllBefore { get; private init; }
-        public EntryVersion Modified { get; private set; }
-        public bool HasModified { get; private set; }
+        public EntryVersion? Modified { get; set; }
         public long ExpiresAt { get; set; }
         public long LeaseMs { get; set; }
-        public Writer[] Writers { get; set; } = [];
-        public EntryVersion Forgotten { get; set; }
         public bool KeepsPrevious { get; set; }
         public byte[]? Previous { get; set; }
 
-        public bool IsOfBlindPut => this == OnlyForgetsAllBefore;
-
-        public long BytesHeld => IsOfBlindPut ? 0 : 130 + 64 * Writers.Length + (Previous?.Length ?? 0);
-
-        public static Rest ForgettingAllBefore(Rest? other) =>
-            other is null
-                ? OnlyForgetsAllBefore
-                : new Rest
-                {
-                    ForgetsAllBefore = true,
-                    Modified = other.Modified,
-                    HasModified = other.HasModified,
-                    ExpiresAt = other.ExpiresAt,
-                    LeaseMs = other.LeaseMs,
-                    Writers = other.Writers,
-                    KeepsPrevious = other.KeepsPrevious,
-                    Previous = other.Previous,
-                };
-
-        /// <summary>One that may be changed.</summary>
-        public static Rest OwnOf(Rest? other) =>
-            other is null ? new Rest()
-            : other == OnlyForgetsAllBefore ? new Rest { ForgetsAllBefore = true }
-            : other;
-
-        public void SetModified(EntryVersion version) => (Modified, HasModified) = (version, true);
+        public long BytesHeld => 90 + (Previous?.Length ?? 0);
     }
 }
 
@@ -348,11 +306,7 @@ internal readonly record struct StoredRecord(Record Record, bool Heard)
     public bool Withheld { get; private init; }
 
     /// <summary>The same, without its value.</summary>
-    public StoredRecord WithoutValue() => OfVersion(Record.Version, Heard);
-
-    /// <summary>Nothing but a version.</summary>
-    public static StoredRecord OfVersion(EntryVersion version, bool isHeard) =>
-        new(new Record { Version = version }, isHeard) { Withheld = true };
+    public StoredRecord WithoutValue() => new(new Record { Version = Record.Version }, Heard) { Withheld = true };
 
     /// <summary>The key is not held.</summary>
     public static StoredRecord None => new(Record.None, false);

@@ -24,11 +24,8 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// <summary>This version, and every earlier one of this ballot, is decided.</summary>
     public EntryVersion ChosenUpTo { get; set; }
 
-    // A hundred thousand keys are remembered, and few have anything under way: the lists are there only while something is in
-    // them.
+    // A hundred thousand keys are remembered, and few have anything under way: it is there only while something is in it.
     private List<Job>? _waiting;
-    private List<AcceptRound>? _inFlight;
-    private List<PendingAnswer>? _answers;
 
     public RecordRound? Lookup { get; set; }
 
@@ -36,13 +33,13 @@ internal sealed class KeyState(Key key, KeyCache cache)
     public List<Job> Waiting => _waiting ??= [];
 
     /// <summary>Accepts that are not yet decided, in version order.</summary>
-    public List<AcceptRound> InFlight => _inFlight ??= [];
+    public SmallList<AcceptRound> InFlight;
 
     /// <summary>The newest Accept of this ballot, until every member has answered and nothing is left to do for it.</summary>
     public AcceptRound? LastAccept { get; set; }
 
     /// <summary>Answers that wait for a Confirm, or for their version to be chosen.</summary>
-    public List<PendingAnswer> Answers => _answers ??= [];
+    public SmallList<PendingAnswer> Answers;
 
     /// <summary>To be written again when it is known, for a replica that may not take it otherwise.</summary>
     public bool Refresh { get; set; }
@@ -59,18 +56,34 @@ internal sealed class KeyState(Key key, KeyCache cache)
     /// </summary>
     public bool IsIdle =>
         Lookup is null
-        && _inFlight is not { Count: > 0 }
+        && InFlight.Count == 0
         && _waiting is not { Count: > 0 }
-        && _answers is not { Count: > 0 }
+        && Answers.Count == 0
         && LastAccept is not { Record.IsTombstone: true };
 
-    /// <summary>An Accept is over: lets go of it, of its request and of what is empty now.</summary>
+    /// <summary>The Lookup is over: the requests that waited for it.</summary>
+    public List<Job> TakeWaiting()
+    {
+        var waiting = Waiting;
+        _waiting = null;
+        return waiting;
+    }
+
+    /// <summary>The Accept of a request that is not yet decided; null for none.</summary>
+    public AcceptRound? InFlightOf(RequestId request)
+    {
+        for (var i = 0; i < InFlight.Count; i++)
+        {
+            if (InFlight[i].Job?.Request.Id == request)
+                return InFlight[i];
+        }
+        return null;
+    }
+
+    /// <summary>An Accept is over: lets go of it and of its request.</summary>
     public void Forget(AcceptRound round)
     {
         if (LastAccept == round && !round.AwaitsDrop)
             LastAccept = null;
-        _waiting = _waiting is { Count: 0 } ? null : _waiting;
-        _inFlight = _inFlight is { Count: 0 } ? null : _inFlight;
-        _answers = _answers is { Count: 0 } ? null : _answers;
     }
 }

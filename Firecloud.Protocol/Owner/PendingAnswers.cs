@@ -39,10 +39,10 @@ internal sealed class PendingAnswers(ProposerContext context, ShardOwner owner)
     public void OnConfirmed(ConfirmRound round)
     {
         round.Done = true;
-        foreach (var answer in round.Answers)
-            answer.Confirmed = true;
-        foreach (var answer in round.Answers)
-            Tell(answer.State);
+        for (var i = 0; i < round.Answers.Count; i++)
+            round.Answers[i].Confirmed = true;
+        for (var i = 0; i < round.Answers.Count; i++)
+            Tell(round.Answers[i].State);
     }
 
     /// <summary>Something of a key was confirmed or chosen: tells what waited for that.</summary>
@@ -58,7 +58,7 @@ internal sealed class PendingAnswers(ProposerContext context, ShardOwner owner)
             else
                 state.Answers[kept++] = answer;
         }
-        state.Answers.RemoveRange(kept, state.Answers.Count - kept);
+        state.Answers.Truncate(kept);
     }
 
     /// <summary>The ballot is lost.</summary>

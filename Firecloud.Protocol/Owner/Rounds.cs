@@ -77,7 +77,7 @@ internal sealed class AcceptRound(
 internal sealed class ConfirmRound(ulong number, ShardOwner owner, Ballot ballot, long startedMs)
     : Round(number, owner.Shard, owner, startedMs)
 {
-    public List<PendingAnswer> Answers { get; } = [];
+    public SmallList<PendingAnswer> Answers;
 
     public override ReplicaItem Item => new(ReplicaAsk.Confirm, Number, Shard, ballot, default, null);
 }

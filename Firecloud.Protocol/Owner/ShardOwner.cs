@@ -114,10 +114,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             RefreshKnown(state);
         if (state.IsReported)
             ExpireKnown(state);
-        var waiting = state.Waiting.ToArray();
-        state.Waiting.Clear();
         // The Lookup was sent after its starter arrived, and a quorum promised: for that one request it is a Confirm as well.
-        foreach (var job in waiting)
+        foreach (var job in state.TakeWaiting())
             RunKnown(state, job, confirmed: ReferenceEquals(job.Request, round.Starter));
     }
 
@@ -138,7 +136,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             if (each.Job is { } job)
                 context.Outbox.Reply(job.Origin, Replies.Written(job.Request, each));
         }
-        state.InFlight.RemoveRange(0, decided);
+        state.InFlight.RemoveFirst(decided);
         Answers.Tell(state);
     }
 
@@ -270,7 +268,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Answers.Add(state, job, Replies.Read(request, WithoutExpired(state)), confirmed);
             return;
         }
-        if (!job.Fresh && state.InFlight.Find(r => r.Job?.Request.Id == request.Id) is { } underWay)
+        if (!job.Fresh && state.InFlightOf(request.Id) is { } underWay)
         {
             // Another attempt's write only takes long: once it is chosen that is the answer to each, whatever has followed it
             // since.
@@ -363,11 +361,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         state.Latest = null;
         if (state.IsIdle)
             return; // most are, and there may be a hundred thousand
-        foreach (var job in state.Waiting.Concat(state.Answers.Select(a => a.Job)))
+        foreach (var job in state.Waiting.Concat(state.Answers.ToArray().Select(a => a.Job)))
         {
             context.Outbox.Reply(job.Origin, Replies.NotRun(job.Request, ofUnsent));
         }
-        foreach (var round in state.InFlight)
+        foreach (var round in state.InFlight.ToArray())
         {
             if (round.Job is not { } job)
                 continue;

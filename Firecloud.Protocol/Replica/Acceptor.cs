@@ -101,13 +101,13 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     {
         var record = item.Record;
         Invariant.That(record is { Held: true } && record.Version.Ballot == item.Ballot);
-        var own = store.GetBefore(item.Shard, item.Key);
-        if (Rules.IsTooOld(own.Record, record.Version, store.GetDropped(item.Shard)))
+        var own = store.GetFacts(item.Shard, item.Key);
+        if (Rules.IsTooOld(own, record.Version, store.GetDropped(item.Shard)))
             return new ReplicaAnswerItem(ReplicaVerdict.TooOld, item.Round);
-        if (Rules.IsBelow(item.Ballot, own.Record))
-            return Refused(item, own.Record.Version.Ballot);
+        if (Rules.IsBelow(item.Ballot, own))
+            return Refused(item, own.Version.Ballot);
         // The same version again clears the mark "heard": now it was accepted.
-        var keeps = own.Record.Version < record.Version || (own.Record.Version == record.Version && own.Heard);
+        var keeps = own.Version < record.Version || (own.Version == record.Version && own.Heard);
         if (keeps)
         {
             store.Replace(item.Shard, item.Key, own, new StoredRecord(record, Heard: false));
@@ -120,8 +120,8 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
     private void Drop(in ReplicaItem item)
     {
         var version = item.Record!.Version;
-        var own = store.Get(item.Shard, item.Key);
-        if (!own.Record.IsTombstone || own.Record.Version != version)
+        var own = store.GetFacts(item.Shard, item.Key);
+        if (!own.IsTombstone || own.Version != version)
             return;
         store.RaiseDropped(item.Shard, version);
         store.Replace(item.Shard, item.Key, own, StoredRecord.None);

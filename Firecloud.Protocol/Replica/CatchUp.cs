@@ -127,8 +127,8 @@ internal sealed class CatchUp(
         var bytes = 0;
         foreach (var key in keys)
         {
-            var record = store.Get(shard, key).Record;
-            versions.Add(new KeyVersion(key, record.Version, record.Digest(key)));
+            var own = store.GetFacts(shard, key);
+            versions.Add(new KeyVersion(key, own.Version, own.Digest));
             bytes += key.Length + BytesPerVersion;
             if (bytes < MaxLeafBytes)
                 continue;
@@ -182,7 +182,7 @@ internal sealed class CatchUp(
         var wanted = new List<Key>();
         foreach (var theirs in answer.Versions)
         {
-            var own = store.Get(theirs.Key.Shard(configuration.Shards), theirs.Key).Record;
+            var own = store.GetFacts(theirs.Key.Shard(configuration.Shards), theirs.Key);
             if (own.Version < theirs.Version)
             {
                 if (MayHear(own, theirs.Version, theirs.Key))
@@ -190,7 +190,7 @@ internal sealed class CatchUp(
                 else
                     TooOld.Add(theirs.Key);
             }
-            else if (own.Version == theirs.Version && own.Digest(theirs.Key) != theirs.Digest)
+            else if (own.Version == theirs.Version && own.Digest != theirs.Digest)
             {
                 Divergent++;
                 LastDivergent = theirs.Key;
@@ -219,8 +219,8 @@ internal sealed class CatchUp(
     public bool Hear(Key key, Record record)
     {
         var shard = key.Shard(configuration.Shards);
-        var own = store.GetBefore(shard, key);
-        if (record.Version <= own.Record.Version || !MayHear(own.Record, record.Version, key))
+        var own = store.GetFacts(shard, key);
+        if (record.Version <= own.Version || !MayHear(own, record.Version, key))
             return false;
         if (_rules.HearingPromises)
             store.RaisePromised(shard, record.Version.Ballot);
@@ -229,7 +229,7 @@ internal sealed class CatchUp(
         return true;
     }
 
-    private bool MayHear(Record own, EntryVersion version, Key key) =>
+    private bool MayHear(in RecordFacts own, EntryVersion version, Key key) =>
         !_rules.IsTooOldToHear(own, version, store.GetDropped(key.Shard(configuration.Shards)));
 
     private void Begin(int member)

@@ -22,13 +22,6 @@ internal sealed class HashTree
     public ulong this[int leaf] => _leaves[leaf];
 
     /// <summary>A record took the place of another.</summary>
-    /// <param name="key">The key.</param>
-    /// <param name="before">The record before; <see cref="Record.None"/> where there was none.</param>
-    /// <param name="after">The record now; <see cref="Record.None"/> where it was dropped.</param>
-    public void Replace(Key key, Record before, Record after) =>
-        Replace(key.Leaf, before.Held ? before.Digest(key) : 0, after.Held ? after.Digest(key) : 0);
-
-    /// <summary>The same, by their digests.</summary>
     /// <param name="leaf">The leaf of the key.</param>
     /// <param name="before">The digest of the record before; 0 where there was none.</param>
     /// <param name="after">The digest of the record now; 0 where it was dropped.</param>

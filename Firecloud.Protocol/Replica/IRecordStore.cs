@@ -27,13 +27,10 @@ internal interface IRecordStore
     /// <param name="key">The key.</param>
     StoredRecord Get(int shard, Key key);
 
-    /// <summary>
-    /// A key's record for who decides by its version and by whether it is heard: all else may be missing, so that it looks like a
-    /// tombstone.
-    /// </summary>
+    /// <summary>A key's record for who needs no value: no object is made of the record.</summary>
     /// <param name="shard">The key's shard.</param>
     /// <param name="key">The key.</param>
-    StoredRecord GetBefore(int shard, Key key) => Get(shard, key);
+    RecordFacts GetFacts(int shard, Key key);
 
     /// <summary>
     /// Keeps a record in the place of what is held of its key, or removes a tombstone that every member has accepted (section 8).
@@ -41,7 +38,7 @@ internal interface IRecordStore
     /// <param name="shard">The key's shard.</param>
     /// <param name="key">The key.</param>
     /// <param name="before">
-    /// What <see cref="Get"/> or <see cref="GetBefore"/> says of the key: whoever writes has looked, so nothing is read again.
+    /// What <see cref="GetFacts"/> says of the key: whoever writes has looked, so nothing is read again.
     /// </param>
     /// <param name="after">
     /// The record. Its ballot is promised already: no record lies above its shard's promise (section 3).
@@ -50,7 +47,7 @@ internal interface IRecordStore
     /// <exception cref="InvariantViolationException">
     /// The record's ballot is above <see cref="GetPromised"/>, or a value would be removed.
     /// </exception>
-    void Replace(int shard, Key key, in StoredRecord before, in StoredRecord after);
+    void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after);
 
     /// <summary>The highest ballot seen in a Lookup, Accept or Confirm, or of a record that was heard of.</summary>
     /// <param name="shard">The shard.</param>

@@ -132,8 +132,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     {
         Clear(key.Leaf);
         // Each key of a leaf is written once when that is decided: to look for what can't be there would be most of the work.
-        var (own, version) = (_begun[key.Leaf] ? store.GetBefore(Shard, key) : StoredRecord.None, stored.Record.Version);
-        if (own.Record.Version > version || (own.Record.Version == version && (stored.Heard || !own.Heard)))
+        var (own, version) = (_begun[key.Leaf] ? store.GetFacts(Shard, key) : default, stored.Record.Version);
+        if (own.Version > version || (own.Version == version && (stored.Heard || !own.Heard)))
             return;
         if (rules.HearingPromises)
             store.RaisePromised(Shard, version.Ballot);

@@ -1,4 +1,5 @@
 using System.Buffers.Binary;
+using System.Runtime.CompilerServices;
 using System.Text;
 
 namespace Firecloud.Protocol;
@@ -39,28 +40,38 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
     /// <summary>The byte that comes next, which is there.</summary>
     public readonly byte Next => _rest[0];
 
+    /// <summary>What is not read yet.</summary>
+    public readonly ReadOnlySpan<byte> Rest => _rest;
+
     public byte Byte()
     {
         if (_rest.IsEmpty)
-            throw new MalformedBytesException("The bytes end within a value.");
+            throw EndsEarly();
         var value = _rest[0];
         _rest = _rest[1..];
         return value;
     }
 
-    public ulong Varint()
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    public ulong Varint() => _rest is [< 0x80, ..] ? Byte() : LongVarint();
+
+    private ulong LongVarint()
     {
+        const int last = 9; // that byte has one bit of the number
+        var rest = _rest;
         var value = 0UL;
-        for (var shift = 0; shift < 64; shift += 7)
+        for (var i = 0; i < rest.Length; i++)
         {
-            var next = Byte();
-            if (shift == 63 && next > 1)
-                break;
-            value |= (ulong)(next & 0x7f) << shift;
-            if (next < 0x80)
-                return value;
+            var next = rest[i];
+            if (i == last && next > 1)
+                throw new MalformedBytesException("A number is longer than 64 bits.");
+            value |= (ulong)(next & 0x7f) << 7 * i;
+            if (next >= 0x80)
+                continue;
+            _rest = rest[(i + 1)..];
+            return value;
         }
-        throw new MalformedBytesException("A number is longer than 64 bits.");
+        throw EndsEarly();
     }
 
     public long Signed()
@@ -82,7 +93,7 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
     public ulong Fixed64()
     {
         if (_rest.Length < 8)
-            throw new MalformedBytesException("The bytes end within a value.");
+            throw EndsEarly();
         var value = BinaryPrimitives.ReadUInt64LittleEndian(_rest);
         _rest = _rest[8..];
         return value;
@@ -220,4 +231,6 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
         _rest = _rest[(int)length..];
         return bytes;
     }
+
+    private static MalformedBytesException EndsEarly() => new("The bytes end within a value.");
 }

@@ -1,6 +1,5 @@
-using System.Buffers;
 using System.Buffers.Binary;
-using System.Runtime.InteropServices;
+using System.Runtime.CompilerServices;
 using System.Text;
 
 namespace Firecloud.Protocol;
@@ -14,7 +13,7 @@ namespace Firecloud.Protocol;
 /// </remarks>
 internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
 {
-    private readonly ArrayBufferWriter<byte> _buffer = new(capacity);
+    private byte[] _buffer = new byte[capacity];
 
     /// <summary>Members' numbers are below it.</summary>
     public int Members { get; set; } = members;
@@ -22,36 +21,35 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
     public int Shards => shards;
 
     /// <summary>Bytes that it holds on to.</summary>
-    public int Capacity => _buffer.Capacity;
+    public int Capacity => _buffer.Length;
 
-    public int Length => _buffer.WrittenCount;
+    public int Length { get; private set; }
 
-    public byte[] ToArray() => _buffer.WrittenSpan.ToArray();
+    public byte[] ToArray() => Written.ToArray();
 
     /// <summary>What is written so far; until the next write.</summary>
-    public ReadOnlySpan<byte> Written => _buffer.WrittenSpan;
+    public ReadOnlySpan<byte> Written => _buffer.AsSpan(0, Length);
 
     /// <summary>Begins anew, and keeps the room.</summary>
-    public void Reset() => _buffer.ResetWrittenCount();
+    public void Reset() => Length = 0;
 
     /// <summary>Replaces the first eight bytes, which are there.</summary>
-    public void SetFirst64(ulong value) =>
-        BinaryPrimitives.WriteUInt64LittleEndian(MemoryMarshal.AsMemory(_buffer.WrittenMemory).Span, value);
+    public void SetFirst64(ulong value) => BinaryPrimitives.WriteUInt64LittleEndian(_buffer, value);
 
     public void Byte(byte value)
     {
-        _buffer.GetSpan(1)[0] = value;
-        _buffer.Advance(1);
+        Room(1)[0] = value;
+        Length++;
     }
 
     public void Varint(ulong value)
     {
-        var span = _buffer.GetSpan(10);
+        var span = Room(10);
         var i = 0;
         for (; value >= 0x80; value >>= 7)
             span[i++] = (byte)(value | 0x80);
         span[i++] = (byte)value;
-        _buffer.Advance(i);
+        Length += i;
     }
 
     public void Signed(long value) => Varint((ulong)(value << 1) ^ (ulong)(value >> 63));
@@ -66,14 +64,21 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
 
     public void Fixed64(ulong value)
     {
-        BinaryPrimitives.WriteUInt64LittleEndian(_buffer.GetSpan(8), value);
-        _buffer.Advance(8);
+        BinaryPrimitives.WriteUInt64LittleEndian(Room(8), value);
+        Length += 8;
     }
 
     public void Bytes(ReadOnlySpan<byte> value)
     {
         Varint((ulong)value.Length);
-        _buffer.Write(value);
+        Raw(value);
+    }
+
+    /// <summary>Bytes as they are, without their length.</summary>
+    public void Raw(ReadOnlySpan<byte> value)
+    {
+        value.CopyTo(Room(value.Length));
+        Length += value.Length;
     }
 
     /// <summary>0 for null, else length + 1 and the bytes.</summary>
@@ -81,7 +86,7 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
     {
         Varint(value is null ? 0 : (ulong)value.Length + 1);
         if (value is not null)
-            _buffer.Write(value);
+            Raw(value);
     }
 
     public void Text(string value) => Bytes(Encoding.UTF8.GetBytes(value));
@@ -151,5 +156,13 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
     {
         Fixed64(value.Client);
         Varint(value.Number);
+    }
+
+    [MethodImpl(MethodImplOptions.AggressiveInlining)]
+    private Span<byte> Room(int bytes)
+    {
+        if (_buffer.Length - Length < bytes)
+            Array.Resize(ref _buffer, Math.Max(2 * _buffer.Length, Length + bytes));
+        return _buffer.AsSpan(Length, bytes);
     }
 }

@@ -33,19 +33,21 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
     /// <param name="cluster">The sender's cluster; 0 for clients and for nodes that belong to none.</param>
     /// <returns>The frame's bytes; <see cref="Decode"/> with the same members and shards reads them back.</returns>
     /// <exception cref="InvariantViolationException">The message holds what could not be read back.</exception>
-    public byte[] Encode(object message, ulong cluster = 0)
+    public byte[] Encode(object message, ulong cluster = 0) => EncodeToSpan(message, cluster).ToArray();
+
+    /// <summary>The same without a copy: the bytes are there until this thread encodes again.</summary>
+    /// <inheritdoc cref="Encode"/>
+    public ReadOnlySpan<byte> EncodeToSpan(object message, ulong cluster = 0)
     {
         var writer = _spare;
         _spare = null; // an encoding within an encoding takes another one
         if (writer?.Shards != shards)
             writer = new ByteWriter(members, shards);
-        Write(writer, message, cluster);
-        var bytes = writer.ToArray();
-        if (writer.Capacity > MostKept)
-            return bytes;
         writer.Reset();
-        _spare = writer;
-        return bytes;
+        Write(writer, message, cluster);
+        if (writer.Capacity <= MostKept)
+            _spare = writer;
+        return writer.Written;
     }
 
     /// <summary>Decodes a frame.</summary>
@@ -71,6 +73,25 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
     /// <param name="frame">The frame's bytes.</param>
     public static MessageKind KindOf(ReadOnlySpan<byte> frame) =>
         frame.Length >= HeadLength && frame[0] is Format or FormatOfEpoch ? (MessageKind)frame[1] : 0;
+
+    /// <summary>Whether a frame asks a replica for Confirms and nothing else, without decoding it; false for nonsense.</summary>
+    /// <param name="frame">The frame's bytes.</param>
+    public static bool HasOnlyConfirms(ReadOnlySpan<byte> frame)
+    {
+        if (KindOf(frame) != MessageKind.ReplicaRequest)
+            return false;
+        var reader = new ByteReader(frame[HeadLength..], Votes.MaxMembers, int.MaxValue);
+        try
+        {
+            if (frame[0] == FormatOfEpoch)
+                reader.Epoch();
+            return ReplicaCodec.HasOnlyConfirms(ref reader);
+        }
+        catch (MalformedBytesException)
+        {
+            return false;
+        }
+    }
 
     /// <summary>The epoch that a frame is of, without decoding it; 0 for one that is taken in all of them, and for
     /// nonsense.</summary>

@@ -38,6 +38,15 @@ internal static class ReplicaCodec
         return new ReplicaRequest(from, epoch, boot, items);
     }
 
+    /// <summary>Reads a request up to its first item that is no Confirm.</summary>
+    public static bool HasOnlyConfirms(ref ByteReader reader)
+    {
+        var (from, epoch, boot, _) = (reader.Member(), reader.Epoch(), reader.Fixed64(), reader.Number());
+        while (!reader.AtEnd && reader.Next == (byte)ReplicaAsk.Confirm)
+            ReadItem(ref reader, from, epoch, boot);
+        return reader.AtEnd;
+    }
+
     public static void Write(ByteWriter writer, ReplicaAnswer answer)
     {
         writer.Member(answer.From);
@@ -85,11 +94,7 @@ internal static class ReplicaCodec
             writer.Expiry(record.ExpiresAt, record.LeaseMs);
         if (record.Previous is not null)
             writer.Bytes(record.Previous);
-        writer.Version(record.Forgotten);
-        Invariant.That(record.Writers.Count <= Record.WritersKept);
-        writer.Byte((byte)record.Writers.Count);
-        foreach (var each in record.Writers)
-            Write(writer, each, record.Version);
+        record.PackedWriters.WriteTo(writer);
     }
 
     /// <summary>Reads a record; <paramref name="known"/> is the ballot of its version where that was not written.</summary>
@@ -126,8 +131,7 @@ internal static class ReplicaCodec
             LeaseMs = leaseMs,
             KeepsPrevious = (parts & RecordParts.KeepsPrevious) != 0,
             Previous = (parts & RecordParts.Previous) != 0 ? reader.Bytes() : null,
-            Forgotten = reader.Version(),
-            Writers = ReadWriters(ref reader, version),
+            PackedWriters = PackedWriters.Read(ref reader),
         };
         return new StoredRecord(record, (parts & RecordParts.Heard) != 0);
     }
@@ -234,42 +238,5 @@ internal static class ReplicaCodec
         if (record.Previous is not null)
             parts |= RecordParts.Previous;
         return parts;
-    }
-
-    // Most writers share the record's ballot: then only the sequence is written.
-    private static void Write(ByteWriter writer, in Writer each, EntryVersion version)
-    {
-        var sameBallot = each.Version.Ballot == version.Ballot;
-        writer.Byte((byte)((byte)each.Outcome | (sameBallot ? 0x80 : 0)));
-        writer.Id(each.Id);
-        if (sameBallot)
-            writer.Varint(each.Version.Sequence);
-        else
-            writer.Version(each.Version);
-        writer.Signed(each.Number);
-    }
-
-    private static WriterList ReadWriters(ref ByteReader reader, EntryVersion version)
-    {
-        var count = reader.Byte();
-        if (count > Record.WritersKept)
-            throw new MalformedBytesException($"{count} writers, at most {Record.WritersKept} are kept.");
-        if (count == 1)
-            return [ReadWriter(ref reader, version.Ballot)];
-        var writers = new Writer[count];
-        for (var i = 0; i < count; i++)
-            writers[i] = ReadWriter(ref reader, version.Ballot);
-        return new WriterList(writers);
-    }
-
-    private static Writer ReadWriter(ref ByteReader reader, Ballot ballot)
-    {
-        var head = reader.Byte();
-        var outcome = (Outcome)(head & 0x7f);
-        if (outcome is < Outcome.Applied or > Outcome.TooLarge)
-            throw new MalformedBytesException($"Outcome {(byte)outcome}.");
-        var id = reader.Id();
-        var at = (head & 0x80) != 0 ? new EntryVersion(ballot, reader.Varint()) : reader.Version();
-        return new Writer(id, at, outcome, reader.Signed());
     }
 }

@@ -10,14 +10,16 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
 {
     private const int Callers = 64;
     private const int Puts = 300; // of each caller
-    private const long BudgetBytes = 13 << 9; // 4 KiB is wanted: docs/performance.md
+    private const long BudgetBytes = 4096;
 
     [Fact]
     public async Task A_put_allocates_no_more_than_its_budget()
     {
         await using var cluster = await TestCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync([.. Enumerable.Range(0, 4).Select(cluster.NameOf)]);
-        await PutAsync(client);
+        // Records are largest once they remember all the writers that they can.
+        for (var i = 0; i < Firecloud.Protocol.Record.WritersKept; i++)
+            await PutAsync(client);
         var least = long.MaxValue;
         for (var round = 0; round < 5; round++)
         {

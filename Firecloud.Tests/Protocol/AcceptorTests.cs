@@ -54,7 +54,7 @@ public class AcceptorTests
     public void An_accept_below_the_ballot_of_the_own_record_is_refused()
     {
         var store = new MemoryRecordStore(2, 4) { MayOutrankPromises = true };
-        store.Replace(0, Make.Key, StoredRecord.None, new StoredRecord(Make.Written(Make.Version(5, 1), "heard"), Heard: true));
+        store.Replace(0, Make.Key, default, new StoredRecord(Make.Written(Make.Version(5, 1), "heard"), Heard: true));
         var item = new ReplicaItem(ReplicaAsk.Accept, 1, 0, Make.Ballot(4), Make.Key, Make.Written(Make.Version(4, 1), "v"));
         var answer = new Acceptor(store, 2, 1).Handle(new ReplicaRequest(0, 1, 1, [item]))!.Items.Single();
         Assert.Equal((ReplicaVerdict.Refused, Make.Ballot(5)), (answer.Verdict, answer.Promised));
@@ -64,7 +64,7 @@ public class AcceptorTests
     public void No_record_lies_above_its_shards_promise()
     {
         var record = new StoredRecord(Make.Written(Make.Version(5, 1), "v"), Heard: true);
-        Assert.Throws<InvariantViolationException>(() => _store.Replace(0, Make.Key, StoredRecord.None, record));
+        Assert.Throws<InvariantViolationException>(() => _store.Replace(0, Make.Key, default, record));
     }
 
     [Theory]

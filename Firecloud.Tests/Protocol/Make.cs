@@ -37,12 +37,12 @@ internal static class Make
     public static void Keep(this IRecordStore store, int shard, Key key, StoredRecord stored)
     {
         store.RaisePromised(shard, stored.Record.Version.Ballot);
-        store.Replace(shard, key, store.Get(shard, key), stored);
+        store.Replace(shard, key, store.GetFacts(shard, key), stored);
     }
 
     /// <summary>Removes a tombstone.</summary>
     public static void Remove(this IRecordStore store, int shard, Key key) =>
-        store.Replace(shard, key, store.Get(shard, key), StoredRecord.None);
+        store.Replace(shard, key, store.GetFacts(shard, key), StoredRecord.None);
 
     public static Request Request(
         ulong number,

@@ -30,7 +30,7 @@ internal sealed class Replicas
 
     /// <summary>As if a replica had taken it without promising its ballot.</summary>
     public void HoldAbovePromise(Record record, int member) =>
-        Stores[member].Replace(0, Make.Key, Stores[member].Get(0, Make.Key), new StoredRecord(record, Heard: true));
+        Stores[member].Replace(0, Make.Key, Stores[member].GetFacts(0, Make.Key), new StoredRecord(record, Heard: true));
 
     public void Hold(Record record, params int[] members) => Keep(record, false, members);
 

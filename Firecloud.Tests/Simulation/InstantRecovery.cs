@@ -46,6 +46,6 @@ internal static class InstantRecovery
         if (rules.HearingPromises)
             node.Store.RaisePromised(shard, newest.Version.Ballot);
         var heard = !node.Configuration.Votes.IsQuorum(holders.Aggregate(0u, (mask, n) => mask | 1u << n.Id));
-        node.Store.Replace(shard, key, node.Store.Get(shard, key), new StoredRecord(newest, heard));
+        node.Store.Replace(shard, key, node.Store.GetFacts(shard, key), new StoredRecord(newest, heard));
     }
 }

@@ -73,7 +73,7 @@ internal static class PlantedRules
 
         public override bool HasLost(EntryVersion newest, Ballot held) => false;
 
-        public override bool IsBelow(Ballot ballot, Record own) => false;
+        public override bool IsBelow(Ballot ballot, in RecordFacts own) => false;
     }
 
     /// <summary>Of the rules of heardabove only that of the owner is left.</summary>
@@ -81,7 +81,7 @@ internal static class PlantedRules
     {
         public override bool HearingPromises => false;
 
-        public override bool IsBelow(Ballot ballot, Record own) => false;
+        public override bool IsBelow(Ballot ballot, in RecordFacts own) => false;
     }
 
     /// <summary>Of the rules of heardabove only that of the replica is left.</summary>
@@ -255,14 +255,14 @@ internal static class PlantedRules
 
     internal sealed class DroppedIsForgotten : Rules
     {
-        public override bool IsTooOld(Record own, EntryVersion version, EntryVersion dropped) => false;
+        public override bool IsTooOld(in RecordFacts own, EntryVersion version, EntryVersion dropped) => false;
 
-        public override bool IsTooOldToHear(Record own, EntryVersion version, EntryVersion dropped) => false;
+        public override bool IsTooOldToHear(in RecordFacts own, EntryVersion version, EntryVersion dropped) => false;
     }
 
     internal sealed class AnythingIsHeard : Rules
     {
-        public override bool IsTooOldToHear(Record own, EntryVersion version, EntryVersion dropped) => false;
+        public override bool IsTooOldToHear(in RecordFacts own, EntryVersion version, EntryVersion dropped) => false;
     }
 
     internal sealed class AbsentForgetsNothing : Rules

@@ -9,7 +9,7 @@ namespace Firecloud.Tests.Simulation;
 
 internal sealed class SimStore(int shards, int members, Rules rules) : IRecordStore
 {
-    private readonly record struct Entry(int Shard, Key Key, StoredRecord Before, StoredRecord After)
+    private readonly record struct Entry(int Shard, Key Key, RecordFacts Before, StoredRecord After)
     {
         public Ballot Promised { get; init; }
 
@@ -53,9 +53,9 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public StoredRecord Get(int shard, Key key) => _store.Get(shard, key);
 
-    public StoredRecord GetBefore(int shard, Key key) => _store.GetBefore(shard, key);
+    public RecordFacts GetFacts(int shard, Key key) => _store.GetFacts(shard, key);
 
-    public void Replace(int shard, Key key, in StoredRecord before, in StoredRecord after) =>
+    public void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after) =>
         Write(new Entry(shard, key, before, after));
 
     public Ballot GetPromised(int shard) => _store.GetPromised(shard);

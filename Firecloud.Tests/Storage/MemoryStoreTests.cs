@@ -84,7 +84,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
     {
         var shard = StoreFixture.ShardOf(key);
         _store.SetPromised(shard, stored.Record.Version.Ballot);
-        _store.Replace(shard, key, _store.GetBefore(shard, key), stored);
+        _store.Replace(shard, key, _store.GetFacts(shard, key), stored);
         _model[key] = stored;
     }
 
@@ -97,8 +97,8 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
         foreach (var (key, stored) in _model)
         {
             StoreFixture.AssertSame(stored, _store.Get(StoreFixture.ShardOf(key), key));
-            Assert.Equal(stored.Record.Version, _store.GetBefore(StoreFixture.ShardOf(key), key).Record.Version);
-            trees[StoreFixture.ShardOf(key)].Replace(key, Record.None, stored.Record);
+            Assert.Equal(RecordFacts.Of(key, stored), _store.GetFacts(StoreFixture.ShardOf(key), key));
+            trees[StoreFixture.ShardOf(key)].Replace(key.Leaf, 0, stored.Record.Digest(key));
         }
         for (var shard = 0; shard < trees.Length; shard++)
         {

@@ -50,7 +50,7 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
         [
             () => store.Get(shard, key),
             () => store.Forget(shard, key),
-            () => store.Replace(shard, key, StoredRecord.None, new(StoreFixture.Value(1, "a"), false)),
+            () => store.Replace(shard, key, default, new(StoreFixture.Value(1, "a"), false)),
             () => store.GetPromised(0),
             () => store.SetPromised(0, Make.Ballot(3)),
             () => store.GetDropped(0),

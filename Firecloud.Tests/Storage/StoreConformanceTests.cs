@@ -128,7 +128,7 @@ public sealed class StoreConformanceTests : IDisposable
         store.SetPromised(0, Make.Ballot(5));
         var shard = StoreFixture.ShardOf(K);
         Assert.Throws<InvariantViolationException>(() => store.Remove(shard, K));
-        Assert.Throws<InvariantViolationException>(() => store.Replace(shard, K, StoredRecord.None, StoredRecord.None));
+        Assert.Throws<InvariantViolationException>(() => store.Replace(shard, K, default, StoredRecord.None));
         Assert.Throws<InvariantViolationException>(() => store.SetPromised(0, Make.Ballot(4)));
     }
 

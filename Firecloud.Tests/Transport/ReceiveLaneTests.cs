@@ -14,7 +14,7 @@ public sealed class ReceiveLaneTests
     public void Work_waits_for_the_end_of_the_pass_and_runs_on_the_thread_that_receives()
     {
         var ran = new List<int>();
-        OnThread(lane =>
+        OnThread(TimeSpan.MaxValue, lane =>
         {
             lane.Enter();
             var thread = Environment.CurrentManagedThreadId;
@@ -41,7 +41,7 @@ public sealed class ReceiveLaneTests
     public void What_follows_slow_work_is_left_to_the_thread_pool()
     {
         using var done = new CountdownEvent(2);
-        OnThread(lane =>
+        OnThread(ReceiveLane.Most, lane =>
         {
             lane.Enter();
             var threads = new ConcurrentBag<int>();
@@ -88,10 +88,58 @@ public sealed class ReceiveLaneTests
         Assert.NotEqual("firecloud-udp-receive", threads.Last().Thread);
     }
 
-    private static void OnThread(Action<ReceiveLane> test)
+    [Fact]
+    public async Task Work_that_begins_on_the_thread_pool_is_followed_by_what_it_brings_about()
+    {
+        var (order, done) = (new ConcurrentQueue<string>(), new TaskCompletionSource());
+        var second = new Work(() =>
+        {
+            order.Enqueue("second");
+            done.SetResult();
+        });
+        ReceiveLane.BeginOnPool(new Work(() => order.Enqueue(ReceiveLane.TryAdd(second) ? "first" : "no lane")));
+        await done.Task.WaitAsync(TimeSpan.FromSeconds(20));
+        Assert.Equal(["first", "second"], order);
+    }
+
+    [Fact]
+    [Trait("Needs", "nodes")]
+    public async Task An_actor_that_may_block_gets_only_quick_frames_where_they_arrive_and_all_in_order()
+    {
+        var hocon = $$"""
+            {{FrameWaysTests.Frames}}
+            {{FrameWays.Lane}}.executor = "{{AkkaOverUdp.Config.GetString($"{FrameWays.Lane}.executor")}}"
+            {{BlockingActorMailbox.Id}}.mailbox-type = "{{AkkaOverUdp.Config.GetString(
+                $"{BlockingActorMailbox.Id}.mailbox-type"
+            )}}"
+            """;
+        await using var a = UdpSystem.Start(hocon: hocon);
+        await using var b = UdpSystem.Start(hocon: FrameWaysTests.Frames);
+        var threads = new ConcurrentQueue<(object Message, string? Thread)>();
+        var props = Props.Create(() => new Echo(threads)).WithDispatcher(FrameWays.Lane).WithMailbox(BlockingActorMailbox.Id);
+        FrameWays.Of(a.System).Open(a.System.ActorOf(props, "laned"));
+        await b.TalkWith(a);
+        var remote = FrameWays
+            .Of(b.System)
+            .To(((ExtendedActorSystem)b.System).Provider.ResolveActorRef($"{a.Address}/user/laned"));
+        for (byte i = 0; i < 200; i++)
+        {
+            remote.Tell(new Frame((byte[])[i]), FrameWaysTests.RecorderOf(b));
+            if (i % 10 == 9)
+                await UdpSystem.Until(() => b.Received.Count == i + 1, "the answers");
+        }
+        Assert.Equal(Enumerable.Range(0, 200), b.Received.Select(m => (int)((Frame)m).Bytes.Span[0]));
+        var onLane = threads.Where(t => t.Thread == "firecloud-udp-receive").ToList();
+        Assert.NotEmpty(onLane);
+        Assert.All(onLane, t => Assert.True(IsQuick(t.Message)));
+    }
+
+    private static bool IsQuick(object message) => message is Frame frame && frame.Bytes.Span[0] % 3 != 0;
+
+    private static void OnThread(TimeSpan limit, Action<ReceiveLane> test)
     {
         Exception? found = null;
-        var thread = new Thread(() => found = Record.Exception(() => test(new ReceiveLane())));
+        var thread = new Thread(() => found = Record.Exception(() => test(new ReceiveLane { Limit = limit })));
         thread.Start();
         thread.Join();
         Assert.Null(found);
@@ -106,6 +154,8 @@ public sealed class ReceiveLaneTests
 
     private sealed class Echo(ConcurrentQueue<(object, string?)> threads) : UntypedActor
     {
+        protected override void PreStart() => BlockingActorMailbox.SetQuick(Context, IsQuick);
+
         protected override void OnReceive(object message)
         {
             threads.Enqueue((message, Thread.CurrentThread.Name));

@@ -15,8 +15,13 @@ public sealed class LaneExecutorConfigurator(Config config, IDispatcherPrerequis
     {
         public override void Execute(IRunnable run)
         {
-            if (!ReceiveLane.TryAdd(run))
-                ThreadPool.UnsafeQueueUserWorkItem(run, preferLocal: false);
+            if (run is Mailbox { MessageQueue: BlockingActorQueue queue })
+            {
+                if (!ReceiveLane.IsHere || !queue.IsNextQuick || !ReceiveLane.TryAdd(run))
+                    ThreadPool.UnsafeQueueUserWorkItem(run, preferLocal: false);
+            }
+            else if (!ReceiveLane.TryAdd(run))
+                ReceiveLane.BeginOnPool(run);
         }
 
         public override void Shutdown() { }

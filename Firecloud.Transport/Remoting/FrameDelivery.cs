@@ -1,4 +1,5 @@
 using Akka.Actor;
+using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Remoting;
 
@@ -35,7 +36,7 @@ internal sealed class FrameDelivery(FrameWays ways)
         if (!envelope.From.IsEmpty && !TryFind(_senders, envelope.From, out sender))
             sender = Keep(_senders, envelope.From, ways.Sender(envelope.From));
         message.Span.Overlaps(envelope.Frame, out var offset);
-        receiver.Tell(new Frame(message.Slice(offset, envelope.Frame.Length)), sender);
+        receiver.Tell(new Frame(message.Slice(offset, envelope.Frame.Length), ReceiveSlab.PooledArrayOf(message)), sender);
         return true;
     }
 

@@ -15,6 +15,13 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
     /// <inheritdoc/>
     public override ActorPath Path => actor.Path;
 
+    /// <summary>Sends a frame on the short way; false where Akka has to take it.</summary>
+    /// <remarks>What Akka was given before must not be overtaken: coordinators drop what comes out of order.</remarks>
+    public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender) =>
+        ways.HandleTo(actor.Path.Address) is { TakesFrames: true } handle
+        && Volatile.Read(ref _atAkka) is not { IsWritten: false }
+        && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : PathOf(sender), frame));
+
     /// <inheritdoc/>
     protected override void TellInternal(object message, IActorRef? sender)
     {
@@ -23,16 +30,11 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
             actor.Tell(message, sender);
             return;
         }
-        // What Akka was given before must not be overtaken: coordinators drop what comes out of order.
-        var handle = ways.HandleTo(actor.Path.Address);
-        if (handle is { TakesFrames: true } && Volatile.Read(ref _atAkka) is not { IsWritten: false })
-        {
-            if (handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : PathOf(sender), frame.Bytes.Span)))
-                return;
-        }
+        if (TryWrite(frame.Bytes.Span, sender))
+            return;
         var own = new Frame(frame.Bytes);
         Volatile.Write(ref _atAkka, own);
-        handle?.LineUpBehind(own);
+        ways.HandleTo(actor.Path.Address)?.LineUpBehind(own);
         actor.Tell(own, sender);
     }
 

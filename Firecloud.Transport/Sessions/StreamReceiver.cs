@@ -5,6 +5,7 @@
 //          a message is only taken once its length was checked; of a client's message, as its bytes come: an announcement costs
 //          it nothing.
 using System.Buffers;
+using System.Runtime.InteropServices;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;
 
@@ -197,21 +198,31 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
     }
 }
 
-/// <summary>Memory for received messages: slices of large arrays that the garbage collector frees, never reused, because
-/// nobody tells when Akka has read them. One per session, used under its lock.</summary>
+/// <summary>
+/// Memory for received messages. Small ones are slices of large arrays that the garbage collector frees. Batches get arrays of
+/// the pool, which their receiver may give back (<see cref="Frame.Release"/>). One per session, used under its lock.
+/// </summary>
 internal sealed class ReceiveSlab
 {
     /// <summary>Bytes per array; below 85,000 it stays out of the large-object heap.</summary>
     public const int Size = 64 * 1024;
 
+    private const int MostShared = 256; // bytes of a message that lies in the array of others
+
     private Memory<byte> _rest;
 
-    /// <summary>Whether a message of a length gets an array of its own.</summary>
+    /// <summary>The array of a whole message where it is the pool's, else null. Who is done with it may give it back.</summary>
+    public static byte[]? PooledArrayOf(ReadOnlyMemory<byte> message) =>
+        IsPooled(message.Length) && MemoryMarshal.TryGetArray(message, out var whole) ? whole.Array : null;
+
+    /// <summary>Whether a message of a length is counted for the client that sends it.</summary>
     public static bool IsLarge(int length) => length > Size / 4;
 
     public Memory<byte> Take(int length)
     {
-        if (IsLarge(length))
+        if (IsPooled(length))
+            return ArrayPool<byte>.Shared.Rent(length).AsMemory(0, length);
+        if (length > Size)
             return GC.AllocateUninitializedArray<byte>(length);
         if (length > _rest.Length)
             _rest = GC.AllocateUninitializedArray<byte>(Size);
@@ -219,4 +230,6 @@ internal sealed class ReceiveSlab
         _rest = _rest[length..];
         return taken;
     }
+
+    private static bool IsPooled(int length) => length is > MostShared and <= Size;
 }

@@ -20,7 +20,6 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
 {
     private readonly Doorkeeper _door = new(node);
     private readonly ReceiveLane _lane = new();
-    private readonly HashSet<PeerLink> _wanting = []; // something to send at the end of the pass
     private long _datagrams;
     private long _bytes;
     private volatile bool _isTaking;
@@ -59,7 +58,6 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
             else
             {
                 Take(buffer.AsSpan(0, length), from);
-                SendWanting();
                 _lane.Run();
             }
         }
@@ -78,7 +76,6 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
             var pass = node.Network.Sender.BeginPass();
             for (var i = 0; i < count && !socket.IsClosed; i++)
                 Take(batch.Take(i, from), from);
-            SendWanting();
             _isTaking = false;
             node.Network.Sender.EndPass(begun: false); // what this node only passes on does not wait for its actors
             _lane.Run();
@@ -138,7 +135,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         {
             var error = link.OnData(header, datagram, MonotonicClock.NowUs, PeerKey.Of(from), via, out var wants);
             if (wants)
-                _wanting.Add(link);
+                link.SendWaiting(); // at the end of the pass
             if (error != DatagramError.None)
                 node.Refusals.Count(error, from, MonotonicClock.NowUs);
         }
@@ -146,23 +143,5 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         {
             link.Fail(e);
         }
-    }
-
-    private void SendWanting()
-    {
-        if (_wanting.Count == 0)
-            return;
-        foreach (var link in _wanting)
-        {
-            try
-            {
-                link.SendWaiting();
-            }
-            catch (Exception e)
-            {
-                node.News.OnInternalError(e, "receive");
-            }
-        }
-        _wanting.Clear();
     }
 }
