@@ -21,5 +21,6 @@ root.Subcommands.Add(GrowthBench.Command());
 root.Subcommands.Add(ReplaceBench.Command());
 root.Subcommands.Add(ClientsBench.Command());
 root.Subcommands.Add(WatchBench.Command());
+root.Subcommands.Add(LaneBench.Command());
 ServerProcess.EndAllAtSignals();
 return await root.Parse(args).InvokeAsync();

@@ -29,12 +29,13 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
             {
                 if (_nodes.Count == 0)
                     await FindAsync(stop).ConfigureAwait(false);
-                var answer = await client
-                    .Nodes.AskAsync(_nodes.Peek(), ActorNames.Clients, question, answerTime, stop)
-                    .ConfigureAwait(false);
+                var asking = question is WatchQuestion watch
+                    ? client.Watches.AskAsync(_nodes.Peek(), watch, answerTime, stop)
+                    : client.Nodes.AskAsync(_nodes.Peek(), ActorNames.Clients, question, answerTime, stop);
+                var answer = await asking.ConfigureAwait(false);
                 if (answer is T expected)
                 {
-                    _why = "";
+                    (_why, client.Nodes.Preferred) = ("", _nodes.Peek());
                     return expected;
                 }
                 _why = (answer as AdminReply)?.Message ?? $"{_nodes.Peek()} gave another answer; is it of another version?";
@@ -43,6 +44,8 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
             {
                 _why = e.Message;
             }
+            if (_nodes.TryPeek(out var failed) && client.Nodes.Preferred == failed)
+                client.Nodes.Preferred = null;
             if (clock.Elapsed > patience)
                 throw new FirecloudException($"No node answers this. {_why}");
         }
@@ -55,7 +58,8 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
         var view = await ClusterView.AskAsync(client, stop).ConfigureAwait(false);
         var nodes = view.Configuration.Members.Where(m => m != Member.Nobody).Select(m => $"{m}").ToArray();
         Random.Shared.Shuffle(nodes);
-        foreach (var node in nodes)
+        var preferred = client.Nodes.Preferred ??= nodes[0];
+        foreach (var node in nodes.OrderBy(n => n != preferred))
             _nodes.Enqueue(node);
     }
 }

@@ -40,6 +40,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <summary>Questions and orders to single nodes.</summary>
     internal NodeCalls Nodes { get; }
 
+    internal SharedWatches Watches => LazyInitializer.EnsureInitialized(ref field, () => new SharedWatches(Nodes));
+
     /// <summary>
     /// A client that connects by itself, also when the nodes start later: operations wait for that as long as they have time.
     /// </summary>

@@ -28,11 +28,21 @@ public sealed record LockOptions
 
     /// <summary>How long to wait while somebody else has it; 0 tries once. Default: until cancelled.</summary>
     public TimeSpan Wait { get; init; } = Timeout.InfiniteTimeSpan;
+
+    /// <summary>
+    /// Whether the lock's key is watched, so that <see cref="FirecloudLock.Lost"/> fires at once when somebody deletes or replaces
+    /// it; else the next renewal finds that out. It begins after a quarter of a second, for up to 32 locks of one client.
+    /// Default on.
+    /// </summary>
+    public bool Watch { get; init; } = true;
 }
 
 /// <summary>A lock that this process has. Dispose it to give it back.</summary>
 public sealed class FirecloudLock : IAsyncDisposable
 {
+    // Most locks are given back sooner, and cost no watch.
+    private static readonly TimeSpan WatchAfter = TimeSpan.FromMilliseconds(250);
+
     private readonly FirecloudClient _client;
     private readonly LockKey _key;
     private readonly TimeProvider _time;
@@ -53,6 +63,8 @@ public sealed class FirecloudLock : IAsyncDisposable
         _end = time.CreateTimer(_ => WaitForEnd(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         HoldSince(sentAt);
         _renewing = RenewAsync();
+        if (key.IsWatched)
+            _ = WatchAsync();
     }
 
     /// <summary>
@@ -104,6 +116,23 @@ public sealed class FirecloudLock : IAsyncDisposable
     {
         if (!_given.IsCancellationRequested)
             _ = _lost.CancelAsync();
+    }
+
+    private async Task WatchAsync()
+    {
+        using var ended = CancellationTokenSource.CreateLinkedTokenSource(_given.Token, Lost);
+        await Task.Delay(WatchAfter, _time, ended.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        var place = _client.Watches.LockPlaces.WaitAsync(ended.Token);
+        await place.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (!place.IsCompletedSuccessfully)
+            return;
+        // However else it ends: renewals and the clock guard the lock without it.
+        var removed = _key.UntilRemovedAsync(_client, ended.Token);
+        await removed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        if (removed.IsCompletedSuccessfully)
+            Lose();
+        await Task.Delay(WatchChannels.OneKeyKeptMs).ConfigureAwait(false); // so long the node has it in mind
+        _client.Watches.LockPlaces.Release();
     }
 
     private async Task RenewAsync()

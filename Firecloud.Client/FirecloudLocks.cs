@@ -61,7 +61,7 @@ public static class FirecloudLocks
     )
     {
         options ??= new LockOptions();
-        var (clock, time, key) = (Stopwatch.StartNew(), TimeProvider.System, LockKey.New(name, options.Lease));
+        var (clock, time, key) = (Stopwatch.StartNew(), TimeProvider.System, LockKey.New(name, options));
         for (var pauseMs = 10; ; pauseMs = Math.Min(2 * pauseMs, MostPauseMs))
         {
             var sentAt = time.GetTimestamp();

@@ -69,30 +69,59 @@ public static class FirecloudWatches
     /// <param name="cancellationToken">Ends it.</param>
     /// <exception cref="ArgumentException">The token is none.</exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
-    public static async IAsyncEnumerable<WatchEvent> WatchAsync(
+    public static IAsyncEnumerable<WatchEvent> WatchAsync(
         this FirecloudClient client,
         string prefix = "",
         WatchOptions? options = null,
-        [EnumeratorCancellation] CancellationToken cancellationToken = default
+        CancellationToken cancellationToken = default
+    ) => FollowAsync(client, new WatchQuestion(Encoding.UTF8.GetBytes(prefix), 0, 0, null), options, cancellationToken);
+
+    /// <summary>The same for one key: longer ones that begin with it are not told.</summary>
+    /// <param name="client">The client.</param>
+    /// <param name="key">The key; it need not be there.</param>
+    /// <param name="options">How it begins.</param>
+    /// <param name="cancellationToken">Ends it.</param>
+    /// <exception cref="ArgumentException">The key is empty, or the token is none.</exception>
+    /// <exception cref="FirecloudException">The client was closed.</exception>
+    public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
+        this FirecloudClient client,
+        StoreKey key,
+        WatchOptions? options = null,
+        CancellationToken cancellationToken = default
+    ) =>
+        key.Bytes is { Length: > 0 } bytes
+            ? FollowAsync(client, new WatchQuestion(bytes, 0, 0, null) { IsOneKey = true }, options, cancellationToken)
+            : throw new ArgumentException("The key is empty; a key has at least one byte.", nameof(key));
+
+    private static async IAsyncEnumerable<WatchEvent> FollowAsync(
+        FirecloudClient client,
+        WatchQuestion what,
+        WatchOptions? options,
+        [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
         options ??= new WatchOptions();
         var nodes = new AnyNode(client, AnswerTime);
-        var reader = new WatchReader(Encoding.UTF8.GetBytes(prefix), WatchTokens.Parse(options.ResumeAfter));
+        var reader = new WatchReader(what with { Token = WatchTokens.Parse(options.ResumeAfter) });
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {
             var answer = await nodes
                 .AskAsync<WatchAnswer>(reader.Question, TimeSpan.MaxValue, cancellationToken)
                 .ConfigureAwait(false);
-            var token = answer.Token is null ? null : WatchTokens.Print(answer.Token);
             var (news, toRead) = reader.Take(answer, NowMs);
-            if (answer is { Begins: true, Missed: null })
+            if (answer is { Begins: false, States.Count: 0 })
+                continue; // a sign of life
+            var token = answer.Token is null ? null : WatchTokens.Print(answer.Token);
+            if (reader.MustList(answer))
             {
                 if (!isFirst)
                     yield return new WatchEvent(WatchEventKind.Gap, default, null);
                 if (!options.OnlyChanges)
                 {
-                    await foreach (var (key, result) in ListAsync(client, nodes, reader, cancellationToken).ConfigureAwait(false))
+                    var all = what.IsOneKey
+                        ? ReadAsync(client, [new Key(what.Prefix)], cancellationToken)
+                        : ListAsync(client, nodes, reader, cancellationToken);
+                    await foreach (var (key, result) in all.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
                             yield return EventOf(key, result);

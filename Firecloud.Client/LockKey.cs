@@ -15,12 +15,18 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 
     public TimeSpan RenewEvery { get; init; } = lease / 3;
 
+    /// <summary>See <see cref="LockOptions.Watch"/>.</summary>
+    public bool IsWatched { get; init; }
+
     /// <summary>For one try to renew it; there is time for others then.</summary>
     private TimeSpan Patience => TimeSpan.FromSeconds(Math.Clamp(Lease.TotalSeconds / 3, 0.1, 10));
 
     /// <summary>In a name that nobody has had.</summary>
-    public static LockKey New(StoreKey key, TimeSpan lease) =>
-        new(key, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), lease);
+    public static LockKey New(StoreKey key, LockOptions options) =>
+        new(key, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
+        {
+            IsWatched = options.Watch,
+        };
 
     /// <summary>Takes the lock if nobody has it. What nobody can know is settled by a renewal, now or the next time.</summary>
     public async Task<OperationResult> TakeAsync(FirecloudClient client, TimeSpan? timeout, CancellationToken cancellationToken)
@@ -49,6 +55,22 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     /// <summary>Gives it back, if this attempt has it.</summary>
     public Task<OperationResult> ReleaseAsync(FirecloudClient client) =>
         client.RunAsync(key, LockOperations.Release(holder), TimeSpan.FromSeconds(2), CancellationToken.None);
+
+    /// <summary>Watches the key, and ends when it does not name this holder any more. May run beside all else.</summary>
+    /// <exception cref="OperationCanceledException">It was stopped.</exception>
+    /// <exception cref="FirecloudException">The client was closed.</exception>
+    public async Task UntilRemovedAsync(FirecloudClient client, CancellationToken stop)
+    {
+        await foreach (var told in client.WatchKeyAsync(key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false))
+        {
+            if (told.Entry is { } entry && entry.Value.Span.SequenceEqual(holder))
+                continue; // a renewal
+            // What is told may be from before the lock was taken: only a get says what is now.
+            var now = await client.RunAsync(key, Operation.Get, Patience, stop).ConfigureAwait(false);
+            if (now.Kind == ResultKind.Done && !now.Value.AsSpan().SequenceEqual(holder))
+                return;
+        }
+    }
 
     private Operation Lasting(Operation operation) =>
         operation with

@@ -14,6 +14,9 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
     /// <summary>host:port of the nodes that the client was given.</summary>
     public IReadOnlyList<string> Contacts => store.Contacts;
 
+    /// <summary>host:port of the node that <see cref="AnyNode"/> asks first, so that watches meet there; any thread.</summary>
+    public string? Preferred { get; set; }
+
     /// <inheritdoc cref="FirecloudClient.StatusAsync"/>
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>
         await AskAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) is StatusReply reply

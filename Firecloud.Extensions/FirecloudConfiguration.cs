@@ -30,6 +30,19 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             _ends.Dispose();
         }
 
+        // A callback that throws must not keep later changes from the others. There is no logger yet where configuration is read.
+        private void TellApplication()
+        {
+            try
+            {
+                OnReload();
+            }
+            catch (AggregateException e)
+            {
+                Console.Error.WriteLine($"Firecloud: a callback failed when the configuration '{prefix}' changed. {e.Flatten()}");
+            }
+        }
+
         private async Task WatchAsync()
         {
             await using var client = options.Connect(null);
@@ -57,7 +70,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                         continue; // the settings from before hold until all are known
                     Data = new Dictionary<string, string?>(data, StringComparer.OrdinalIgnoreCase);
                     _isKnown.Set();
-                    OnReload();
+                    TellApplication();
                 }
             }
             catch (OperationCanceledException)

@@ -296,4 +296,13 @@ internal class Rules
 
     /// <summary>Who begins to follow hears what was accepted lately, too (lookback): it may be chosen later.</summary>
     public virtual int LookBack => ChangeLog.LookBack;
+
+    /// <summary>Watchers are told what was read, not the version that some member has accepted (toldinflight).</summary>
+    public virtual OperationResult WatchTells(in OperationResult read, EntryVersion accepted) => read;
+
+    /// <summary>
+    /// Who begins reads all keys after the node's answer, also where he has read them before (listfirst): nobody tells what has
+    /// changed in between.
+    /// </summary>
+    public virtual bool ListsAfterBeginning(bool hasListed) => true;
 }

@@ -14,7 +14,8 @@ usage: scripts/bench.sh --quick                     puts and gets beside etcd an
        scripts/bench.sh growth [--minutes M] [--out FOLDER]                             over keys, clients and sizes, as plots; M for filling each store
        scripts/bench.sh replace [--keys N] [--memory]                                   a dead node is replaced: how long it takes, and what clients notice
        scripts/bench.sh clients [--callers N] [--rounds N]                              the client library beside StackExchange.Redis, at the same nodes
-       scripts/bench.sh watch [--watchers N] [--rate N] [--keys N]                     what watching keys costs: processors, memory, delay
+       scripts/bench.sh watch [--watchers N] [--rate N] [--keys N] [--clients N]        what watching keys costs: processors, memory, delay
+       scripts/bench.sh lane                                                            the most that one thread of an owner can do, without network and disk
        scripts/bench.sh transport [--seconds S] [--rounds N] [--pairs N] [--depth N] [--datagram BYTES]   messages: ours, Akka's TCP, plain datagrams
        scripts/bench.sh loss [--seconds S]                                              puts while 5 % of the datagrams get lost
        scripts/bench.sh overload [--seconds S]                                          puts of 64 KiB by more callers than are carried
@@ -28,7 +29,7 @@ TEXT
 case "${1:-}" in
     -h|--help) usage; exit 0 ;;
     --quick) shift; set -- peers --quick "$@" ;;
-    transport|loss|overload|store|durable|watch|peers|versions|telemetry|targets|growth|replace|clients) ;;
+    transport|loss|overload|store|durable|watch|lane|peers|versions|telemetry|targets|growth|replace|clients) ;;
     *) echo "'${1:-}' is not a measurement." >&2; usage >&2; exit 2 ;;
 esac
 
@@ -49,4 +50,6 @@ build=$(dotnet build Firecloud.Bench -c Release -v q -nologo 2>&1) || { echo "$b
 FIRECLOUD_COMMIT="$(git rev-parse --short HEAD 2>/dev/null || echo unknown)"
 export FIRECLOUD_COMMIT
 echo "commit $FIRECLOUD_COMMIT, $(uname -sm), $(nproc) cores"
+# What idle watchers cost is far less than what .NET spends on compiling again in a process' first minutes.
+if [[ "$1" == watch ]]; then export DOTNET_TieredCompilation=0 DOTNET_ReadyToRun=0; fi
 exec dotnet Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@"

@@ -16,6 +16,8 @@ internal static class RocksTuning
     private const int TwoLevels = 2;
     private const ulong MetadataBlockBytes = 4096;
 
+    private const double FilterOfWriteBuffer = 0.01; // its share of the bytes
+
     private const long RefillMicroseconds = 100_000;
     private const int Fairness = 10;
 
@@ -56,6 +58,9 @@ internal static class RocksTuning
             .SetMaxOpenFiles(OpenFiles.OfStore)
             .SetMaxLogFileSize(1 << 20)
             .SetKeepLogFileNum(4);
+        // Among many keys few are in the write buffer: searching it in vain was a quarter of each read.
+        native.rocksdb_options_set_memtable_prefix_bloom_size_ratio(database.Handle, FilterOfWriteBuffer);
+        native.rocksdb_options_set_memtable_whole_key_filtering(database.Handle, 1);
         native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
         native.rocksdb_options_set_track_and_verify_wals_in_manifest(database.Handle, 1);
         native.rocksdb_options_add_compact_on_deletion_collector_factory(database.Handle, DeletionWindow, DeletionTrigger);

@@ -75,7 +75,12 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         if (!_node.TryDecode(frame, out var message) || message is not (WatchQuestion or ChangesAnswer))
             _node.Counters.CountBadFrame();
         else if (message is WatchQuestion question)
-            _hub.OnQuestion(question, Sender, now);
+            _hub.OnQuestion(
+                question,
+                Sender,
+                now,
+                new Requester(Sender.Path.Address, Sender.Path.Address.Host, IsTrusted: false)
+            );
         else
             _hub.OnChanges((ChangesAnswer)message, now);
     }

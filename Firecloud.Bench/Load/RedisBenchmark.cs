@@ -15,17 +15,15 @@ internal sealed class RedisBenchmark(string command, int clients)
     private double _perSecond;
 
     /// <summary>
-    /// Asks for about as long as said; before the first time it sets the keys, and learns how many commands that is.
+    /// Sets the keys, then asks for about as long as said; the first time it learns how many commands that is.
     /// </summary>
     /// <returns>Commands per second.</returns>
     public async Task<double> RunAsync(int[] ports, TimeSpan time)
     {
+        // Each time: an owner that stood still while others were measured has to look every key up once.
+        await FillAsync(ports[0]);
         if (_perSecond == 0)
-        {
-            if (command != "set")
-                await FillAsync(ports[0]);
             _perSecond = await RunAsync(ports, 100 * clients);
-        }
         return _perSecond = await RunAsync(ports, (int)Math.Max(clients, _perSecond * time.TotalSeconds));
     }
 

@@ -44,7 +44,11 @@ internal readonly record struct Change(Key Key, EntryVersion Version);
 /// <param name="Channel">From the answer before; 0 at the beginning, and at another node.</param>
 /// <param name="After">From the answer before.</param>
 /// <param name="Token">How far the caller knows everything, from whichever node; null where it begins.</param>
-internal sealed record WatchQuestion(byte[] Prefix, ulong Channel, long After, WatchToken? Token);
+internal sealed record WatchQuestion(byte[] Prefix, ulong Channel, long After, WatchToken? Token)
+{
+    /// <summary>The prefix is the one key that is watched: longer ones are not told.</summary>
+    public bool IsOneKey { get; init; }
+}
 
 /// <summary>What has changed.</summary>
 /// <param name="Channel">Where to go on.</param>

@@ -56,6 +56,9 @@ internal sealed class ChangeFeed
     /// <summary>When the question under way was sent; null for none.</summary>
     public long? AskedMs { get; set; }
 
+    /// <summary>It is not asked before then; null where it need not wait.</summary>
+    public long? RestsUntilMs { get; set; }
+
     /// <summary>The last question that was answered with all that there was.</summary>
     public ulong AnsweredNonce { get; set; }
 

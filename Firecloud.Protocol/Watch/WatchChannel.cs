@@ -16,6 +16,12 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
     private readonly Dictionary<Key, long> _places = [];
     public byte[] Prefix => prefix;
 
+    /// <summary>See <see cref="WatchQuestion.IsOneKey"/>.</summary>
+    public bool IsOneKey { get; init; }
+
+    /// <summary>Who asked for it first: it takes a place of his share.</summary>
+    public Requester OpenedBy { get; init; }
+
     public ulong Number { get; private set; } = number;
 
     /// <summary>The place of the next state.</summary>
@@ -24,7 +30,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
     public long Bytes { get; private set; }
 
     /// <summary>Who waits for the next state.</summary>
-    public List<(object Asker, WatchQuestion Question, long SinceMs)> Waiting { get; } = [];
+    public List<(Watcher Asker, WatchQuestion Question, long SinceMs)> Waiting { get; } = [];
 
     /// <summary>Who begins here.</summary>
     public List<WatchOpening> Openings { get; } = [];
@@ -37,6 +43,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
 
     /// <summary>Answers wait until then, so that those who are many get more at a time.</summary>
     public long AnswerAtMs { get; set; }
+
+    /// <summary>Whether a key is told here.</summary>
+    public bool Covers(Key key) => key.Span.StartsWith(prefix) && (!IsOneKey || key.Length == prefix.Length);
 
     /// <summary>Somebody who has read up to a place can go on.</summary>
     public bool Has(ulong channel, long place) => channel == Number && place >= _states.First && place <= Next;
@@ -92,6 +101,7 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
     /// <param name="token">How far everything is told now.</param>
     public WatchAnswer Answer(long place, WatchToken token)
     {
+        Invariant.That(Has(Number, place));
         var (states, bytes) = (new List<WatchedState>(), 0L);
         for (; place < Next && bytes <= MostInAnswer; place++)
         {
@@ -110,57 +120,13 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
 /// <param name="After">The place in the channel when he came.</param>
 /// <param name="Nonce">What members had accepted when he came is known once they have answered questions from this one on.</param>
 /// <param name="SinceMs">When he came.</param>
-internal sealed record WatchOpening(object Asker, WatchToken? Token, long After, ulong Nonce, long SinceMs)
+internal sealed record WatchOpening(Watcher Asker, WatchToken? Token, long After, ulong Nonce, long SinceMs)
 {
     /// <summary>Keys that were under way when the members had answered; null before that.</summary>
     public List<PendingKey>? UnderWay { get; set; }
 }
 
-/// <summary>The channels of a node, by prefix.</summary>
-internal sealed class WatchChannels
-{
-    private readonly Dictionary<byte[], WatchChannel> _byPrefix = new(BytesComparer.Instance);
-    private int[] _lengths = []; // of the prefixes, each once
-
-    public IReadOnlyCollection<WatchChannel> All => _byPrefix.Values;
-
-    public WatchChannel? Find(byte[] prefix) => _byPrefix.GetValueOrDefault(prefix);
-
-    public void Add(WatchChannel channel)
-    {
-        _byPrefix.Add(channel.Prefix, channel);
-        FindLengths();
-    }
-
-    /// <summary>Those that nobody has read since a time are forgotten.</summary>
-    public void Forget(long askedBeforeMs)
-    {
-        foreach (var old in _byPrefix.Values.Where(c => c.AskedMs < askedBeforeMs).ToArray())
-            _byPrefix.Remove(old.Prefix);
-        FindLengths();
-    }
-
-    public bool Has(Key key)
-    {
-        var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (var length in _lengths)
-        {
-            if (length <= key.Length && byPrefix.ContainsKey(key.Span[..length]))
-                return true;
-        }
-        return false;
-    }
-
-    /// <summary>Tells all of them that the key belongs to.</summary>
-    public void Tell(in WatchedState state, long mostBytes)
-    {
-        var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
-        foreach (var length in _lengths)
-        {
-            if (length <= state.Key.Length && byPrefix.TryGetValue(state.Key.Span[..length], out var channel))
-                channel.Tell(state, mostBytes);
-        }
-    }
-
-    private void FindLengths() => _lengths = [.. _byPrefix.Keys.Select(p => p.Length).Distinct()];
-}
+/// <summary>Somebody whose question waits.</summary>
+/// <param name="ReplyTo">Where the answer goes; the driver's affair.</param>
+/// <param name="From">Whose share it takes.</param>
+internal readonly record struct Watcher(object ReplyTo, Requester From);

@@ -7,8 +7,6 @@
 //           everybody is told of a gap.
 // INPUTS    questions of watchers, pieces of logs, results of gets, ticks. Each may come late, twice or never, but for results.
 // OUTPUTS   Questions to members, Gets, Answers: the driver takes them after each input.
-using Firecloud.Protocol.Wire;
-
 namespace Firecloud.Protocol;
 
 /// <summary>Bounds of one node's watchers.</summary>
@@ -21,7 +19,7 @@ internal sealed record WatchLimits(long Bytes)
     /// <summary>Questions that wait at one time.</summary>
     public int Watchers { get; init; } = 16 * 1024;
 
-    /// <summary>Different prefixes at one time.</summary>
+    /// <summary>Different keys and prefixes at one time.</summary>
     public int Channels { get; init; } = 1024;
 
     /// <summary>Keys under way; more are a gap.</summary>
@@ -41,7 +39,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 {
     private const long SilentMs = 3000; // a member answers within a second
     private const long AnswerAfterMs = 2000;
-    private const long WatchedForMs = 60_000;
+    private const long RestMs = 20; // before a member is asked again that has told only of keys that nobody watches
+    private const int QuickTries = 8; // gets of one key, each after twice the time; further ones go with the ticks
     private const long PauseMs = 5; // between two answers to one watcher
     private const int WatchersPerMs = 20; // more of them wait longer
     private const long AnswerMs = 200; // that members in reach have, before somebody begins without them
@@ -54,7 +53,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly ChangeFeed[] _feeds = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new ChangeFeed())];
-    private readonly WatchChannels _channels = new();
+    private readonly WatchChannels _channels = new(limits);
     private readonly Dictionary<Key, PendingKey> _pending = [];
     private readonly Queue<PendingKey> _toGet = new();
     private readonly Dictionary<Key, Told> _told = [];
@@ -65,7 +64,6 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private ulong _nonce;
     private int _getting;
     private long _beganMs = -1;
-    private long _askedMs; // by a watcher
     private long? _refusedMs; // since when no key could be read
 
     /// <summary>Questions to members.</summary>
@@ -75,14 +73,16 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     public List<Key> Gets { get; } = [];
 
     /// <summary>Answers to watchers: a <see cref="WatchAnswer"/>, the same object for those who are told the same, or a refusal.</summary>
-    public List<(object Asker, object Answer)> Answers { get; } = [];
+    public List<(object Asker, object Answer)> Answers => _channels.Answers;
 
     /// <summary>Nobody watches.</summary>
     public bool IsIdle => _beganMs < 0;
 
     /// <summary>Something waits for a time that is milliseconds away.</summary>
     public bool IsBusy =>
-        _pending.Count > 0 || _channels.All.Any(c => c.Openings.Count > 0 || c.Waiting.Exists(w => w.Question.After < c.Next));
+        _pending.Values.Any(p => p.Tries <= QuickTries)
+        || Members(f => f.RestsUntilMs is not null) != 0
+        || _channels.All.Any(c => c.Openings.Count > 0 || c.Waiting.Exists(w => w.Question.After < c.Next));
 
     private Votes Votes => _configuration.Votes;
 
@@ -116,28 +116,17 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     }
 
     /// <summary>Somebody watches, or goes on.</summary>
-    public void OnQuestion(WatchQuestion question, object asker, long nowMs)
+    public void OnQuestion(WatchQuestion question, object replyTo, long nowMs, Requester from = default)
     {
-        var channel = _channels.Find(question.Prefix);
-        var why =
-            question.Prefix.Length > limits.Prefix
-                ? $"The prefix has {question.Prefix.Length} bytes; keys have at most {limits.Prefix}."
-            : channel is null && _channels.All.Count >= limits.Channels
-                ? $"{limits.Channels} different prefixes are watched at this node, which is the limit. Ask another one."
-            : _channels.All.Sum(c => c.Waiting.Count + c.Openings.Count) >= limits.Watchers
-                ? $"{limits.Watchers} watch at this node, which is the limit. Ask another one."
-            : null;
-        if (why is not null)
-        {
-            Answers.Add((asker, new AdminReply(false, why)));
+        var asker = new Watcher(replyTo, from);
+        if (!_channels.Admit(question, asker))
             return;
-        }
-        _askedMs = nowMs;
+        var channel = _channels.Find(question);
         if (IsIdle)
             (_beganMs, _firstToken) = (nowMs, question.Token);
         if (channel is null)
         {
-            channel = new WatchChannel(question.Prefix, DrawNumber());
+            channel = new WatchChannel(question.Prefix, DrawNumber()) { IsOneKey = question.IsOneKey, OpenedBy = from };
             _channels.Add(channel);
             LookBack(channel);
         }
@@ -165,6 +154,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         foreach (var change in answer.Changes.Skip((int)Math.Min(known, int.MaxValue)))
             Consider(feed, feed.Add(change), change);
+        // Else one idle watcher would cost each batch of others' writes eight more messages.
+        if (answer is { IsAll: true, Changes.Count: > 0 } && !answer.Changes.Any(c => _channels.Has(c.Key)))
+            feed.RestsUntilMs = nowMs + RestMs;
         if (answer.IsAll)
             feed.AnsweredNonce = Math.Max(feed.AnsweredNonce, answer.Nonce);
         CountAgain(nowMs);
@@ -204,7 +196,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             // Of a key that is gone for good there is no version: what is under way anywhere would be known to a quorum by then.
             var isGone = result.Chosen.IsNone && nowMs - pending.SinceMs >= GoneMs;
             var isSettled = isGone || _rules.IsSettled(result.Chosen, pending.Newest);
-            Tell(key, result, isGone);
+            Tell(key, _rules.WatchTells(result, pending.Newest), isGone);
             if (isSettled)
             {
                 pending.IsSettled = true;
@@ -219,7 +211,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             Get(pending);
         }
         else
-            pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.Tries++, 8)); // it is decided soon, or written again
+            pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.Tries++, QuickTries));
     }
 
     /// <summary>Time passes.</summary>
@@ -227,12 +219,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         if (IsIdle)
             return;
-        if (nowMs - _askedMs >= WatchedForMs)
+        _channels.ForgetUnused(nowMs);
+        if (_channels.All.Count == 0)
         {
             End();
             return;
         }
-        _channels.Forget(nowMs - WatchedForMs);
         foreach (var feed in _feeds)
             feed.Tidy();
         foreach (var pending in _pending.Values)
@@ -272,6 +264,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         for (var i = 0; i < _configuration.Members.Count; i++)
         {
             var feed = _feeds[i];
+            if (nowMs < feed.RestsUntilMs)
+                continue;
+            feed.RestsUntilMs = null;
             if ((_reachable >> i & 1) == 0 || nowMs - feed.AskedMs < SilentMs)
                 continue;
             feed.AskedMs = nowMs;
@@ -289,13 +284,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         {
             foreach (var (place, change) in feed.From(feed.Next - _rules.LookBack))
             {
-                if (change.Key.Span.StartsWith(channel.Prefix))
+                if (channel.Covers(change.Key))
                     Consider(feed, place, change);
             }
         }
     }
 
-    private void Open(WatchChannel channel, object asker, WatchToken? token, long nowMs)
+    private void Open(WatchChannel channel, Watcher asker, WatchToken? token, long nowMs)
     {
         channel.Openings.Add(new WatchOpening(asker, token, channel.Next, _nonce + 1, nowMs));
         foreach (var feed in _feeds)
@@ -349,7 +344,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _told[key] = new Told(told.Chosen, version, isThere);
         var value = result.Value?.Length <= WatchedState.MostValue ? result.Value : null;
         var state = new WatchedState(key, version, isThere, value, result.ExpiresAt);
-        _channels.Tell(state, limits.Bytes / Math.Max(1, _channels.All.Count));
+        _channels.Tell(state);
     }
 
     // Some member is not followed any more as it was.
@@ -379,21 +374,25 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         Begin(channel, nowMs);
         if (nowMs < channel.AnswerAtMs)
             return;
-        var answers = new Dictionary<long, WatchAnswer>();
-        foreach (var (asker, question, since) in channel.Waiting)
+        Dictionary<long, WatchAnswer>? answers = null;
+        var (waiting, kept) = (channel.Waiting, 0);
+        for (var i = 0; i < waiting.Count; i++)
         {
+            var (asker, question, since) = waiting[i];
             if (question.After == channel.Next && nowMs - since < AnswerAfterMs)
-                continue;
-            if (!answers.TryGetValue(question.After, out var answer))
-                answers[question.After] = answer = channel.Answer(question.After, Token());
-            Answers.Add((asker, answer));
+                waiting[kept++] = waiting[i];
+            else if (!channel.Has(question.Channel, question.After))
+                Open(channel, asker, question.Token, nowMs); // more has changed while he waited than is kept
+            else
+            {
+                if (!(answers ??= []).TryGetValue(question.After, out var answer))
+                    answers[question.After] = answer = channel.Answer(question.After, Token());
+                _channels.Reply(asker, answer);
+            }
         }
-        if (answers.Count == 0)
-            return;
-        channel.AnswerAtMs = nowMs + PauseMs + channel.Waiting.Count / WatchersPerMs;
-        channel.Waiting.RemoveAll(w =>
-            answers.ContainsKey(w.Question.After) && (w.Question.After < channel.Next || nowMs - w.SinceMs >= AnswerAfterMs)
-        );
+        if (answers is not null)
+            channel.AnswerAtMs = nowMs + PauseMs + waiting.Count / WatchersPerMs;
+        waiting.RemoveRange(kept, waiting.Count - kept);
     }
 
     private void Begin(WatchChannel channel, long nowMs)
@@ -408,13 +407,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             if ((_reachable & ~answered) != 0 && waitedMs < AnswerMs)
                 continue;
             // What was written before is told before he begins, or he would take it for a change.
-            opening.UnderWay ??= [.. _pending.Values.Where(p => p.Key.Span.StartsWith(channel.Prefix))];
+            opening.UnderWay ??= [.. _pending.Values.Where(p => channel.Covers(p.Key))];
             if (opening.UnderWay.Exists(p => !p.IsSettled) && waitedMs < SettleMs)
                 continue;
             channel.IsOpen = true;
             channel.Openings.Remove(opening);
             var missed = opening.Token is null ? null : Missed(channel, opening, answered);
-            Answers.Add((opening.Asker, new WatchAnswer(channel.Number, channel.Next, Token(), Begins: true, missed, [])));
+            _channels.Reply(opening.Asker, new WatchAnswer(channel.Number, channel.Next, Token(), Begins: true, missed, []));
         }
     }
 
@@ -433,24 +432,18 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             covered |= 1u << place.Member;
             foreach (var (_, change) in feed.From(place.Next))
             {
-                if (change.Key.Span.StartsWith(channel.Prefix) && !ReservedKeys.Contains(change.Key))
+                if (channel.Covers(change.Key) && !ReservedKeys.Contains(change.Key))
                     keys.Add(change.Key);
             }
         }
         return Votes.IsQuorum(covered) && keys.Sum(k => k.Length + 20L) <= MostMissed ? [.. keys] : null;
     }
 
-    private void Refuse(WatchChannel channel, uint heard)
-    {
-        var why = new AdminReply(
-            false,
+    private void Refuse(WatchChannel channel, uint heard) =>
+        _channels.Refuse(
+            channel,
             $"This node hears of changes from members with {Votes.Of(heard)} of {Votes.Quorum} votes needed, and can't read what has changed. Ask another one."
         );
-        Answers.AddRange(channel.Waiting.Select(w => (w.Asker, (object)why)));
-        Answers.AddRange(channel.Openings.Select(o => (o.Asker, (object)why)));
-        channel.Waiting.Clear();
-        channel.Openings.Clear();
-    }
 
     private WatchToken Token()
     {
@@ -467,7 +460,6 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         for (var i = 0; i < _feeds.Length; i++)
             _feeds[i] = new ChangeFeed();
-        _channels.Forget(long.MaxValue);
         _pending.Clear();
         _toGet.Clear();
         _told.Clear();

@@ -5,6 +5,7 @@ internal static class WatchCodec
 {
     private const byte AtOnce = 1;
     private const byte IsAll = 1;
+    private const byte IsOneKey = 2; // of a question
     private const byte HasToken = 1;
     private const byte Begins = 2;
     private const byte HasMissed = 4;
@@ -57,13 +58,22 @@ internal static class WatchCodec
         writer.Bytes(question.Prefix);
         writer.Fixed64(question.Channel);
         writer.Varint((ulong)question.After);
-        writer.Byte(question.Token is null ? (byte)0 : HasToken);
+        writer.Byte((byte)((question.Token is null ? 0 : HasToken) | (question.IsOneKey ? IsOneKey : 0)));
         if (question.Token is not null)
             Write(writer, question.Token);
     }
 
-    public static WatchQuestion ReadWatchQuestion(ref ByteReader reader) =>
-        new(reader.Bytes(), reader.Fixed64(), Place(ref reader), reader.Flags(HasToken) != 0 ? ReadToken(ref reader) : null);
+    public static WatchQuestion ReadWatchQuestion(ref ByteReader reader)
+    {
+        var (prefix, channel, after, flags) = (
+            reader.Bytes(),
+            reader.Fixed64(),
+            Place(ref reader),
+            reader.Flags(HasToken | IsOneKey)
+        );
+        var token = (flags & HasToken) != 0 ? ReadToken(ref reader) : null;
+        return new WatchQuestion(prefix, channel, after, token) { IsOneKey = (flags & IsOneKey) != 0 };
+    }
 
     public static void Write(ByteWriter writer, WatchAnswer answer)
     {

@@ -37,6 +37,9 @@ public sealed class HistoryRecorder
     private readonly ConcurrentQueue<Token> _tokens = new();
     private long _time;
 
+    /// <summary>A time after all that was recorded so far, and before all that follows.</summary>
+    public long Now() => Interlocked.Increment(ref _time);
+
     /// <summary>Records that the call begins now. The times and the answer in <paramref name="request"/> are ignored.</summary>
     public Token Call(Operation request)
     {

@@ -58,10 +58,29 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     [Fact]
     public async Task A_holder_whose_lock_is_removed_is_told()
     {
-        await using var held = await _client.LockAsync("removed", new LockOptions { Lease = TimeSpan.FromSeconds(1) });
+        await using var held = await _client.LockAsync(
+            "removed",
+            new LockOptions { Lease = TimeSpan.FromSeconds(1), Watch = false }
+        );
         await _client.DeleteAsync("removed");
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(10), held.Lost));
         Assert.False(held.IsHeld);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task A_holder_is_told_long_before_its_next_renewal(bool isLocal)
+    {
+        var (client, hour) = (isLocal ? fixture.Local : _client, new LockOptions { Lease = TimeSpan.FromHours(1) });
+        await using var kept = await client.LockAsync($"{isLocal}", hour);
+        await using var replaced = await client.LockAsync($"{isLocal} replaced", hour);
+        await using var deleted = await client.LockAsync($"{isLocal} deleted", hour);
+        await _client.DeleteAsync($"{isLocal} deleted"); // as a rule before its watch has begun
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), deleted.Lost));
+        await _client.PutAsync($"{isLocal} replaced", "another");
+        await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), replaced.Lost));
+        Assert.Equal((false, false, true), (deleted.IsHeld, replaced.IsHeld, kept.IsHeld));
     }
 
     [Fact]

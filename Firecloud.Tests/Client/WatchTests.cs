@@ -33,6 +33,27 @@ public sealed class WatchTests
     }
 
     [Fact]
+    public async Task Watches_of_one_key_are_told_no_longer_ones_and_go_on_when_one_of_them_ends()
+    {
+        await using var cluster = await TestCluster.StartAsync();
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await client.PutAsync("a", "one");
+        await client.PutAsync("ab", "longer");
+        using var stop = new CancellationTokenSource();
+        await using var ending = client.WatchKeyAsync("a").GetAsyncEnumerator(stop.Token);
+        await using var staying = client.WatchKeyAsync("a").GetAsyncEnumerator();
+        foreach (var watch in new[] { ending, staying })
+            Assert.Equal(("Set a one", "Current"), (await NextAsync(watch), await NextAsync(watch)));
+        var (ended, next) = (NextAsync(ending), NextAsync(staying)); // both wait for the answer to one question
+        await stop.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => ended);
+        await client.PutAsync("ab", "again");
+        await client.DeleteAsync("a");
+        Assert.Equal("Deleted a", await next);
+        Assert.Throws<ArgumentException>(() => client.WatchKeyAsync(""));
+    }
+
+    [Fact]
     public async Task Who_has_a_token_goes_on_at_any_node_and_misses_nothing()
     {
         await using var cluster = await TestCluster.StartAsync();

@@ -30,6 +30,8 @@ public sealed class ExplorerTests
         ["expiredno"] = "nothing expires",
         ["believedreport"] = "nothing expires",
         ["nosettle"] = "nobody watches",
+        ["toldinflight"] = "nobody watches",
+        ["listfirst"] = "nobody watches",
         ["oldlineage"] = "nobody watches",
         ["earlytoken"] = "nobody watches",
         ["unsynced"] = "every step is synced at once",

@@ -20,6 +20,9 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
         Assert.Equal("Warning", configuration.GetSection("logging")["level"]);
         var reloaded = new SemaphoreSlim(0);
         using var told = ChangeToken.OnChange(configuration.GetReloadToken, () => reloaded.Release());
+        using var failing = ChangeToken.OnChange(configuration.GetReloadToken, () =>
+            throw new InvalidOperationException("harms nobody")
+        );
         await client.PutAsync("config:Logging:Level", "Debug");
         while (configuration["Logging:Level"] != "Debug")
             Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The change was not told.");

@@ -124,10 +124,11 @@ internal static class LabProgram
                 : result.Missed.Count > 0 ? "missed a target"
                 : "ok";
             var locked = result.Locked > 0 ? $", {result.Locked} times somebody had the lock" : "";
+            var watched = result.Watched > 0 ? $", watchers were told {result.Watched} changes and {result.WatchGaps} gaps" : "";
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"{scenario.Name, -24} {verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}"
+                    $"{scenario.Name, -24} {verdict}; longest gap {gap?.Ms:0} ms ({gap?.Client}), {result.Operations} operations{locked}{watched}"
                 )
             );
         }

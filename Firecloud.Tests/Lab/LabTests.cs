@@ -1,4 +1,4 @@
-// LabTests.cs - a short lab: three scenarios with real processes in namespaces of their own, and that nothing is left behind.
+// LabTests.cs - a short lab: four scenarios with real processes in namespaces of their own, and that nothing is left behind.
 using Xunit;
 using Xunit.Abstractions;
 
@@ -18,6 +18,10 @@ public sealed class LabTests(ITestOutputHelper output)
 
     [LabFact]
     public Task Two_and_two() => RunAsync("split", served: "Ma");
+
+    [LabFact]
+    public async Task Watchers_miss_nothing_under_a_cut_a_kill_and_a_moved_master() =>
+        Assert.True((await PlayAsync("watch")).Watched > 0);
 
     [LabFact]
     public async Task What_a_run_that_was_killed_left_is_removed_by_the_next_one()
@@ -48,18 +52,7 @@ public sealed class LabTests(ITestOutputHelper output)
     // is the right answer.
     private async Task RunAsync(string name, string served, int mayBeUnknown = 0)
     {
-        var seed = Random.Shared.Next();
-        output.WriteLine($"seed {seed}");
-        var scenario = ScenarioFile.All().Single(s => s.Name == name);
-        var result = await new ScenarioRunner("firecloud", 4, folder: null) { Patience = TimeSpan.FromSeconds(15) }.RunAsync(
-            scenario,
-            seed,
-            CancellationToken.None
-        );
-        output.WriteLine(LabTables.Of([result]));
-        foreach (var missed in result.Missed)
-            output.WriteLine($"missed: {missed}");
-        Assert.Empty(result.Failures);
+        var result = await PlayAsync(name);
         Assert.Equal(served, result.AlwaysServed);
         Assert.All(result.Clients, c => Assert.True(c.Done > 0, $"client {c.Client} was never served"));
         if (result.StallMs >= QuietMs)
@@ -73,4 +66,21 @@ public sealed class LabTests(ITestOutputHelper output)
     }
 
     private static bool IsUnknown(string error) => error.Equals("unknown", StringComparison.OrdinalIgnoreCase);
+
+    private async Task<ScenarioResult> PlayAsync(string name)
+    {
+        var seed = Random.Shared.Next();
+        output.WriteLine($"seed {seed}");
+        var scenario = ScenarioFile.All().Single(s => s.Name == name);
+        var result = await new ScenarioRunner("firecloud", 4, folder: null) { Patience = TimeSpan.FromSeconds(15) }.RunAsync(
+            scenario,
+            seed,
+            CancellationToken.None
+        );
+        output.WriteLine(LabTables.Of([result]));
+        foreach (var missed in result.Missed)
+            output.WriteLine($"missed: {missed}");
+        Assert.Empty(result.Failures);
+        return result;
+    }
 }

@@ -150,6 +150,51 @@ public sealed class WatchHubTests
         Assert.Equal(100, told!.Missed!.Count);
     }
 
+    [Fact]
+    public void Who_waits_while_more_changes_than_is_kept_misses_nothing()
+    {
+        var bench = new HubBench(Rules.Protocol, bytes: 1000);
+        var begun = bench.Begin();
+        Assert.Null(bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token)));
+        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(1)));
+        bench.Got(Key, Version(1), new string('x', 2000));
+        Assert.Equal([Key], (bench.Take() ?? bench.Take())!.Missed);
+    }
+
+    [Fact]
+    public void One_client_and_one_machine_leave_prefixes_to_others_and_get_theirs_back()
+    {
+        var (bench, prefixes) = (new HubBench(Rules.Protocol), 0);
+        Assert.Equal(512, TakeAll("greedy", "a"));
+        Assert.Equal(896 - 512, Enumerable.Range(0, 100).Sum(port => TakeAll(port, "a")));
+        Assert.Equal(64, TakeAll("other", "b"));
+        bench.NowMs += WatchChannels.KeptMs;
+        Assert.Empty(bench.Gets);
+        bench.Hub.Answers.Clear();
+        Assert.Equal(512, TakeAll("greedy", "a"));
+
+        int TakeAll(object client, string machine)
+        {
+            var (taken, from) = (0, new Requester(client, machine, IsTrusted: false));
+            while (bench.AskAnything(new WatchQuestion(BitConverter.GetBytes(prefixes++), 0, 0, null), from) is null)
+                taken++;
+            return taken;
+        }
+    }
+
+    [Fact]
+    public void A_write_that_stays_undecided_is_looked_at_seldom()
+    {
+        var bench = new HubBench(Rules.Protocol);
+        bench.Begin();
+        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
+        Assert.True(bench.Hub.IsBusy);
+        for (var i = 0; i < 10; i++, bench.NowMs += 500)
+            bench.Got(Key, Version(3), "old");
+        Assert.False(bench.Hub.IsBusy);
+        Assert.Equal([Key], bench.Gets);
+    }
+
     private static EntryVersion Version(int sequence) => new(new Ballot(1, 1, 0, 1), (ulong)sequence);
 
     /// <summary>A hub at member 3, whose members answer as a test says.</summary>
@@ -162,6 +207,8 @@ public sealed class WatchHubTests
             _hub = new WatchHub(Four, 3, new WatchLimits(bytes), new Random(1), rules);
             _hub.SetReachable(15);
         }
+
+        public WatchHub Hub => _hub;
 
         public long NowMs { get; set; } = 10_000;
 
@@ -202,9 +249,9 @@ public sealed class WatchHubTests
             _hub.OnGot(key, result, NowMs);
         }
 
-        public object? AskAnything(WatchQuestion question)
+        public object? AskAnything(WatchQuestion question, Requester from = default)
         {
-            _hub.OnQuestion(question, this, NowMs);
+            _hub.OnQuestion(question, this, NowMs, from);
             var answer = _hub.Answers.LastOrDefault().Answer;
             _hub.Answers.Clear();
             return answer;

@@ -336,4 +336,15 @@ internal static class PlantedRules
     {
         public override bool MayBecome(ConfigurationRecord record, Votes votes) => true;
     }
+
+    internal sealed class WhatIsInFlightIsTold : Rules
+    {
+        public override OperationResult WatchTells(in OperationResult read, EntryVersion accepted) =>
+            read.Chosen < accepted ? read with { Version = accepted } : read;
+    }
+
+    internal sealed class EarlierListsAreEnough : Rules
+    {
+        public override bool ListsAfterBeginning(bool hasListed) => !hasListed;
+    }
 }

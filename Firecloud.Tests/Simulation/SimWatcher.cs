@@ -14,7 +14,7 @@ internal sealed class SimWatcher(Simulation world)
 
     private readonly Dictionary<Key, (EntryVersion Version, string Value)> _known = []; // also of what was removed
     private readonly HashSet<Key> _toRead = [];
-    private readonly WatchReader _reader = new([], null);
+    private readonly WatchReader _reader = new(new WatchQuestion([], 0, 0, null), world.Rules);
     private int _at = -1;
     private int _life;
     private bool _isListing;
@@ -70,17 +70,18 @@ internal sealed class SimWatcher(Simulation world)
             $"{world.NowMs, 7} told: {string.Join(' ', told.States.Select(s => $"{s.Key}={PacketText.Value(s.Value)}"))} {told}"
         );
         _heardMs = world.NowMs;
+        world.Invariants?.Sent(told);
         var (news, toRead) = _reader.Take(told, world.NowMs);
         foreach (var state in news)
             Learn(state.Key, state.Version, state.Value);
-        if (told is { Begins: true, Missed: null })
+        _isListing = _reader.MustList(told);
+        if (_isListing)
         {
             _known.Clear();
             Gaps++;
             toRead = world.Keys;
         }
         _toRead.UnionWith(toRead);
-        _isListing = told is { Begins: true, Missed: null };
         if (_toRead.Count > 0)
             Read();
     }

@@ -12,44 +12,6 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Tests.Simulation;
 
-/// <summary>The names of what is checked.</summary>
-internal enum StateInvariant
-{
-    /// <summary>No record lies above its shard's promise (section 3).</summary>
-    RecordsAreBelowPromises,
-
-    /// <summary>A member that has answered a ballot answers no lower one, but in a later life (section 4).</summary>
-    PromisesAreKept,
-
-    /// <summary>One version is one record, wherever it is found (section 3).</summary>
-    OneRecordPerVersion,
-
-    /// <summary>
-    /// A ballot is used by who took it, and its round is little above those of the shard's earlier ones (section 5).
-    /// </summary>
-    BallotsAreInBounds,
-
-    /// <summary>
-    /// A quorum that answers a Lookup knows every chosen version of a lower ballot, also one that is chosen later (section 5).
-    /// </summary>
-    LookupsMissNothing,
-
-    /// <summary>What an owner or a reader calls chosen is chosen (sections 5 and 6).</summary>
-    ChosenIsChosen,
-
-    /// <summary>A request is decided once (section 6): no two chosen records know it by two versions.</summary>
-    RequestsAreDecidedOnce,
-
-    /// <summary>Every member has accepted a tombstone that is dropped (section 8).</summary>
-    DroppedIsAcceptedByAll,
-
-    /// <summary>Once a key's tombstone is dropped, nobody holds what was before it any more (section 8).</summary>
-    NothingDroppedComesBack,
-
-    /// <summary>No quorum of members lacks a chosen version, after crashes and recoveries (section 7).</summary>
-    NothingChosenIsLost,
-}
-
 /// <param name="configurationOf">The configuration of an epoch in which somebody has sent something.</param>
 internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 {
@@ -107,6 +69,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             case ReplyBatch m:
                 foreach (var reply in m.Replies)
                     OnReply(reply);
+                break;
+            case WatchAnswer m:
+                foreach (var state in m.States)
+                    OnWatched(state);
                 break;
             case AnnouncementBatch m:
                 foreach (var each in m.Announcements)
@@ -356,15 +322,24 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             OnChosen(reply.Shard, reply.Chosen);
     }
 
-    // With a version every earlier one of its key and ballot is decided, though perhaps held by nobody any more.
+    // A value keeps the version of its first write where a later owner had to write it again to have it chosen.
+    private void OnWatched(WatchedState state)
+    {
+        var records = Shard(state.Key.Shard(_shards.Length)).Written.Values.Where(w => w.Key.Key == state.Key && w.IsDecided);
+        if (!state.Version.IsNone && !records.Any(w => IsTold(w.Record)))
+            Break(StateInvariant.ChosenIsChosen, $"a watcher was told {state.Key} at {state.Version}");
+
+        bool IsTold(Record record) =>
+            state.IsThere
+                ? record.Visible == state.Version && (state.Value is null || state.Value.SequenceEqual(record.Value))
+                : record.IsTombstone && record.Version == state.Version;
+    }
+
     private void OnChosen(int shard, EntryVersion version)
     {
         if (version.IsNone || version.Sequence == 0)
             return;
-        var isChosen =
-            Shard(shard).Written.TryGetValue(version, out var written)
-            && (written.IsChosen || written.Key.Chosen.Exists(r => r.Version > version && r.Version.Ballot == version.Ballot));
-        if (!isChosen)
+        if (!Shard(shard).Written.TryGetValue(version, out var written) || !written.IsDecided)
             Break(StateInvariant.ChosenIsChosen, $"{version} in shard {shard}");
     }
 
@@ -459,6 +434,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         private readonly List<(uint Epoch, List<MemberAnswer> Answers)> _answers = [];
 
         public bool IsChosen { get; set; }
+
+        /// <summary>With a version every earlier one of its key and ballot is, though perhaps held by nobody any more.</summary>
+        public bool IsDecided =>
+            IsChosen || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
 
         public List<MemberAnswer> AnswersIn(uint epoch)
         {

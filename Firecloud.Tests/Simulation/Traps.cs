@@ -66,6 +66,8 @@ internal sealed record Trap(string Name, Func<Rules> Make)
         new("nosettle", () => new WhatIsReadSettles()) { Worlds = Swarm.Watching },
         new("oldlineage", () => new LogsAreAllOne()) { Worlds = Swarm.Watching },
         new("earlytoken", () => new TokensNameWhatWasHeard()) { Worlds = Swarm.Watching },
+        new("toldinflight", () => new WhatIsInFlightIsTold()) { Worlds = Swarm.Watching },
+        new("listfirst", () => new EarlierListsAreEnough()) { Worlds = Swarm.Watching },
         new("jump", () => new VotesJump()) { Worlds = Swarm.Revoting },
     ];
 

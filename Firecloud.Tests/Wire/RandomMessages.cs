@@ -102,7 +102,10 @@ internal sealed class RandomMessages(Random random)
                 Many(() => new Change(Key(), Version())),
                 Flip()
             ),
-            MessageKind.WatchQuestion => new WatchQuestion(Bytes(9), Long(), random.NextInt64(), Flip() ? Token() : null),
+            MessageKind.WatchQuestion => new WatchQuestion(Bytes(9), Long(), random.NextInt64(), Flip() ? Token() : null)
+            {
+                IsOneKey = Flip(),
+            },
             MessageKind.WatchAnswer => new WatchAnswer(
                 Long(),
                 random.NextInt64(),

@@ -8,8 +8,8 @@ namespace Firecloud.Host.Resp;
 /// <summary>What a client wants to be told.</summary>
 internal static class PushCommands
 {
-    private const string KeySpace = "__keyspace@0__:";
-    private const string KeyEvent = "__keyevent@0__:";
+    public const string KeySpace = "__keyspace@0__:";
+    public const string KeyEvent = "__keyevent@0__:";
     private const string Differs =
         "Only what happens to keys can be subscribed to: __keyspace@0__:KEY and __keyevent@0__:set or del. Nothing has to be switched on. Changes that follow "
         + "each other quickly may be one message; an expiry is a del.";

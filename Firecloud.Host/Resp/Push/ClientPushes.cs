@@ -22,8 +22,8 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
     private const long MostHeld = 8 << 20; // bytes of what waits, and of keys that were read, each
     private const int EachKey = 100; // bytes, besides its own
 
-    private static readonly byte[] KeySpace = "__keyspace@0__:"u8.ToArray();
-    private static readonly byte[] KeyEvent = "__keyevent@0__:"u8.ToArray();
+    private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(PushCommands.KeySpace);
+    private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(PushCommands.KeyEvent);
 
     private readonly Lock _lock = new();
     private readonly Queue<Answer> _waiting = [];

@@ -119,12 +119,16 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
         // It goes on for as long as somebody follows: what fails is told as a gap, and begun again.
         private async Task RunAsync(FirecloudClient client, string prefix, CancellationToken stop)
         {
-            while (!stop.IsCancellationRequested)
+            for (var hasFailed = false; !stop.IsCancellationRequested; hasFailed = true)
             {
                 try
                 {
                     await foreach (var told in client.WatchAsync(prefix, new WatchOptions { OnlyChanges = true }, stop))
                     {
+                        // What was read between the failure and now was watched by nobody.
+                        if (hasFailed)
+                            Tell(prefix, new WatchEvent(WatchEventKind.Gap, default, null));
+                        hasFailed = false;
                         if (told.Kind == WatchEventKind.Current)
                             _began.TrySetResult();
                         Tell(prefix, told);

@@ -25,6 +25,7 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
                 ),
                 s => s.Swapped ? Answer.Swapped(VersionOf(s.Version)) : Answer.NotSwapped()
             ),
+            OperationKind.Delete => AnswerOf(await client.DeleteAsync(operation.Key, timeout: patience), _ => Answer.Written()),
             OperationKind.Increment => AnswerOf(await client.IncrementAsync(operation.Key, operation.Delta, patience), n =>
                 Answer.Counted(n)
             ),
@@ -42,7 +43,7 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
             _ => throw new InvalidOperationException("There are three kinds of answer."),
         };
 
-    private static HistoryVersion? VersionOf(EntryVersion version) =>
+    public static HistoryVersion? VersionOf(EntryVersion version) =>
         version.IsNone
             ? null
             : new HistoryVersion(

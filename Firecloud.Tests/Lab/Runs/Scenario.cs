@@ -95,6 +95,9 @@ internal sealed record Scenario(string Name, string About, int TargetMs, int Bac
     /// <summary>So many more want one lock all the while.</summary>
     public int Locks { get; init; }
 
+    /// <summary>So many more watch keys all the while.</summary>
+    public int Watchers { get; init; }
+
     /// <summary>Whether a kind of fault is in it.</summary>
     public bool Has(FaultKind kind) => Steps.Any(s => s.Fault.Kind == kind);
 

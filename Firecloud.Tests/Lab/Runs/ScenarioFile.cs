@@ -30,7 +30,7 @@ internal static class ScenarioFile
     /// <exception cref="ScenarioException">The text is wrong.</exception>
     public static Scenario Parse(string name, string text)
     {
-        var (about, target, back, end, locks) = ("", 250, 1000, 0L, 0);
+        var (about, target, back, end, locks, watchers) = ("", 250, 1000, 0L, 0, 0);
         var steps = new List<Step>();
         var situation = Situation.Healthy(Nodes);
         var lines = text.Split('\n');
@@ -55,6 +55,9 @@ internal static class ScenarioFile
                     case ["locks", var number]:
                         locks = (int)Number(number, 1, 100);
                         break;
+                    case ["watchers", var number]:
+                        watchers = (int)Number(number, 1, 100);
+                        break;
                     case ["end", var number]:
                         end = (long)(Number(number, 0.1, MostSeconds) * 1000);
                         break;
@@ -70,7 +73,7 @@ internal static class ScenarioFile
                         break;
                     default:
                         throw new ScenarioException(
-                            $"'{lines[i].Trim()}' is not a line: about TEXT, target N ms, back N ms, locks N, at SECONDS FAULT …, or end SECONDS."
+                            $"'{lines[i].Trim()}' is not a line: about TEXT, target N ms, back N ms, locks N, watchers N, at SECONDS FAULT …, or end SECONDS."
                         );
                 }
             }
@@ -87,7 +90,7 @@ internal static class ScenarioFile
             throw new ScenarioException($"{name}: it ends at {end} ms, before its last fault.");
         if (!situation.IsHealed)
             throw new ScenarioException($"{name}: a scenario ends with everything healed and every node running.");
-        return new Scenario(name, about, target, back, end, steps) { Locks = locks };
+        return new Scenario(name, about, target, back, end, steps) { Locks = locks, Watchers = watchers };
     }
 
     private static IEnumerable<Fault> Faults(string[] words)

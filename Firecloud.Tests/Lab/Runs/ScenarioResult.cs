@@ -56,6 +56,12 @@ internal sealed record ScenarioResult
     /// <summary>How often somebody had the lock; 0 where nobody wanted it.</summary>
     public int Locked { get; init; }
 
+    /// <summary>Changes that watchers were told, all together; 0 where nobody watched.</summary>
+    public int Watched { get; init; }
+
+    /// <summary>How often a watcher was told that changes may have been missed.</summary>
+    public int WatchGaps { get; init; }
+
     /// <summary>What else went wrong, in words.</summary>
     public required IReadOnlyList<string> Troubles { get; init; }
 

@@ -41,6 +41,10 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
                 scenario.Locks > 0 && store is FirecloudStore firecloud
                     ? await LabLocks.StartAsync(Enumerable.Range(0, scenario.Locks).Select(i => firecloud.LockHolder(seed + i)))
                     : null;
+            await using var watchers =
+                scenario.Watchers > 0 && store is FirecloudStore watched
+                    ? await LabWatchers.StartAsync(watched, scenario.Watchers, seed)
+                    : null;
             await using var load = new LabLoad(clients, store.Counts, seed, Patience);
             load.Start();
             await Task.Delay(WarmUp, stop);
@@ -51,9 +55,16 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
             var ended = nodes.Ended(_ => true);
             await load.StopAsync();
             var (held, wrong) = locks is null ? (0, []) : await locks.StopAsync();
+            var (told, gaps, mistold) = watchers is null ? (0, 0, []) : await watchers.StopAsync();
             var votes = places.Select(p => store.Votes[p]).ToList();
             var result = Judge(scenario, seed, load, disk.Syncs, votes, changes, endUs, ended, places);
-            return result with { Troubles = [.. result.Troubles, .. wrong], Locked = held };
+            return result with
+            {
+                Troubles = [.. result.Troubles, .. wrong, .. mistold],
+                Locked = held,
+                Watched = told,
+                WatchGaps = gaps,
+            };
         }
         finally
         {

@@ -1,0 +1,45 @@
+using Xunit;
+
+namespace Firecloud.Tests.Checker;
+
+public sealed class WatchCheckerTests
+{
+    // k is 1, then 2, then absent; 3 was refused. In the end only m is there.
+    private static readonly Operation[] History =
+    [
+        Operation.Put(0, "k", "1").At(10, 20, Answer.Written(HistoryVersion.Of(1))),
+        Operation.Put(0, "k", "2").At(30, 40, Answer.Written(HistoryVersion.Of(2))),
+        Operation.Put(0, "k", "3").At(50, 60, Answer.Refused),
+        Operation.Delete(0, "k").At(70, 80, Answer.Written()),
+        Operation.Put(1, "m", "4").At(1, 2, Answer.Written(HistoryVersion.Of(4))),
+    ];
+
+    [Theory]
+    [InlineData("k1 k2 k- m4", null)]
+    [InlineData("k- k2 k2 m4 k-", null)]
+    [InlineData("k1 gap m4", null)]
+    [InlineData("k1 m4", "missed")]
+    [InlineData("k1 k-", "missed")]
+    [InlineData("m4 gap", "missed")]
+    [InlineData("k3 k- m4", "not chosen")]
+    [InlineData("k2 m4 gap m4", "not chosen", 21)]
+    [InlineData("k2 k1 k- m4", "order")]
+    [InlineData("k2 k- k2 k- m4", "order")]
+    [InlineData("k1 k- m4", "order", 21)]
+    public void It_finds_what_is_planted_and_nothing_else(string events, string? wrong, int from = 100)
+    {
+        var told = events
+            .Split(' ')
+            .Select(
+                (text, i) =>
+                    text switch
+                    {
+                        "gap" => new Told(from + i, null),
+                        [_, '-'] => new Told(from + i, text[..1]),
+                        _ => new Told(from + i, text[..1], text[1..], HistoryVersion.Of((ulong)(text[1] - '0'))),
+                    }
+            );
+        var found = WatchChecker.Check(History, [.. told], new Dictionary<string, string> { ["m"] = "4" });
+        Assert.Equal(wrong, found.SingleOrDefault()?.Split(':')[0]);
+    }
+}
