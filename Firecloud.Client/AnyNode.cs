@@ -25,10 +25,12 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
     {
         for (var clock = System.Diagnostics.Stopwatch.StartNew(); ; _nodes.TryDequeue(out _))
         {
+            if (!client.IsOpen)
+                throw new FirecloudException("The client was closed.");
             try
             {
                 if (_nodes.Count == 0)
-                    await FindAsync(stop).ConfigureAwait(false);
+                    await FindAsync(question, stop).ConfigureAwait(false);
                 var asking = question is WatchQuestion watch
                     ? client.Watches.AskAsync(_nodes.Peek(), watch, answerTime, stop)
                     : client.Nodes.AskAsync(_nodes.Peek(), ActorNames.Clients, question, answerTime, stop);
@@ -51,11 +53,13 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
         }
     }
 
-    private async Task FindAsync(CancellationToken stop)
+    private async Task FindAsync(object question, CancellationToken stop)
     {
         if (_why.Length > 0)
             await Task.Delay(Pause, stop).ConfigureAwait(false);
         var view = await ClusterView.AskAsync(client, stop).ConfigureAwait(false);
+        if (question is WatchQuestion { Prefix.Length: var length } && length > view.Limits.Key)
+            throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {view.Limits.Key}.");
         var nodes = view.Configuration.Members.Where(m => m != Member.Nobody).Select(m => $"{m}").ToArray();
         Random.Shared.Shuffle(nodes);
         var preferred = client.Nodes.Preferred ??= nodes[0];

@@ -30,9 +30,9 @@ public sealed record LockOptions
     public TimeSpan Wait { get; init; } = Timeout.InfiniteTimeSpan;
 
     /// <summary>
-    /// Whether the lock's key is watched, so that <see cref="FirecloudLock.Lost"/> fires at once when somebody deletes or replaces
-    /// it; else the next renewal finds that out. It begins after a quarter of a second, for up to 32 locks of one client.
-    /// Default on.
+    /// Whether the lock's key is watched, so that <see cref="FirecloudLock.Lost"/> fires at once when somebody deletes or
+    /// replaces it; else the next renewal finds that out. It begins after a quarter of a second, for up to 32 locks of one
+    /// client. Default on.
     /// </summary>
     public bool Watch { get; init; } = true;
 }

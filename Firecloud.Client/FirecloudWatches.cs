@@ -47,6 +47,9 @@ public sealed record WatchOptions
 
     /// <summary>A <see cref="WatchEvent.Token"/>: what has changed since is told, or a <see cref="WatchEventKind.Gap"/>.</summary>
     public string? ResumeAfter { get; init; }
+
+    /// <summary>The watch fails when no node has answered for so long.</summary>
+    internal TimeSpan Patience { get; init; } = TimeSpan.MaxValue;
 }
 
 /// <summary>Watches keys.</summary>
@@ -67,7 +70,7 @@ public static class FirecloudWatches
     /// <param name="prefix">"" for all.</param>
     /// <param name="options">How it begins.</param>
     /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="ArgumentException">The token is none.</exception>
+    /// <exception cref="ArgumentException">The prefix is longer than a key may be, or the token is none.</exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
     public static IAsyncEnumerable<WatchEvent> WatchAsync(
         this FirecloudClient client,
@@ -81,7 +84,7 @@ public static class FirecloudWatches
     /// <param name="key">The key; it need not be there.</param>
     /// <param name="options">How it begins.</param>
     /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="ArgumentException">The key is empty, or the token is none.</exception>
+    /// <exception cref="ArgumentException">The key is empty or too long, or the token is none.</exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
     public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
         this FirecloudClient client,
@@ -106,7 +109,7 @@ public static class FirecloudWatches
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {
             var answer = await nodes
-                .AskAsync<WatchAnswer>(reader.Question, TimeSpan.MaxValue, cancellationToken)
+                .AskAsync<WatchAnswer>(reader.Question, options.Patience, cancellationToken)
                 .ConfigureAwait(false);
             var (news, toRead) = reader.Take(answer, NowMs);
             if (answer is { Begins: false, States.Count: 0 })

@@ -74,6 +74,8 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
     {
         if (!_node.TryDecode(frame, out var message) || message is not (WatchQuestion or ChangesAnswer))
             _node.Counters.CountBadFrame();
+        else if (message is WatchQuestion && Sender.Equals(Context.System.DeadLetters))
+            _node.Counters.CountBadFrame(); // it would count as one of this node's own clients
         else if (message is WatchQuestion question)
             _hub.OnQuestion(
                 question,

@@ -1,5 +1,5 @@
-// LaneBench.cs - the most that one lane can do, however many cores a machine has. The state machines and the codec of a client and
-// of four nodes run on this one thread, without sockets, sealing or disks; the time is counted by who spends it.
+// LaneBench.cs - the most that one lane can do, however many cores a machine has. The state machines and the codec of a client
+// and of four nodes run on this one thread, without sockets, sealing or disks; the time is counted by who spends it.
 using System.CommandLine;
 using System.Diagnostics;
 using Akka.Configuration;
@@ -59,7 +59,8 @@ internal sealed class LaneBench
         {
             foreach (var batch in (int[])[1, 16, 256])
             {
-                var runs = Enumerable.Range(0, 2 * Rounds).Select(_ => Measure(operation, batch)).ToArray()[Rounds..]; // the first warm up
+                // The first half warms up.
+                var runs = Enumerable.Range(0, 2 * Rounds).Select(_ => Measure(operation, batch)).ToArray()[Rounds..];
                 table.Add(
                     $"{operation.Kind}, {batch} at a time",
                     Spread.Of(runs.Select(r => r.OwnerMicros)).Shown,

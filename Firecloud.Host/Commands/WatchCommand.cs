@@ -23,11 +23,18 @@ internal static class WatchCommand
         command.SetAction((parsed, stop) => ClientCommands.RunAsync(parsed, async (client, _) =>
                 {
                     var options = new WatchOptions { OnlyChanges = parsed.GetValue(changes) };
-                    await foreach (var told in client.WatchAsync(parsed.GetValue(prefix)!, options, stop))
+                    try
                     {
-                        var what = told.Kind.ToString().ToLowerInvariant();
-                        var key = told.Key.Bytes is null ? "" : $"\t{Encoding.UTF8.GetString(told.Key.Bytes)}";
-                        Console.WriteLine($"{what}{key}{(told.Entry is null ? "" : $"\t{told.Entry.Text}")}");
+                        await foreach (var told in client.WatchAsync(parsed.GetValue(prefix)!, options, stop))
+                        {
+                            var what = told.Kind.ToString().ToLowerInvariant();
+                            var key = told.Key.Bytes is null ? "" : $"\t{Encoding.UTF8.GetString(told.Key.Bytes)}";
+                            Console.WriteLine($"{what}{key}{(told.Entry is null ? "" : $"\t{told.Entry.Text}")}");
+                        }
+                    }
+                    catch (ArgumentException e)
+                    {
+                        throw new BadInputException(e.Message);
                     }
                     return ExitCodes.Done;
                 }));

@@ -3,7 +3,9 @@ namespace Firecloud.Protocol;
 /// <summary>The last entries of a list that grows for ever, by their places in it.</summary>
 internal sealed class Ring<T>
 {
-    private T[] _items = new T[16];
+    private const int LeastRoom = 16;
+
+    private T[] _items = new T[LeastRoom];
 
     /// <summary>The place of the oldest entry that is kept.</summary>
     public long First { get; private set; }
@@ -19,7 +21,7 @@ internal sealed class Ring<T>
     public void Add(in T item)
     {
         if (Count == _items.Length)
-            Grow();
+            Resize(2 * _items.Length);
         _items[Next++ & _items.Length - 1] = item;
     }
 
@@ -39,9 +41,16 @@ internal sealed class Ring<T>
         First = Next = place;
     }
 
-    private void Grow()
+    /// <summary>Gives room back while less than a quarter of it is used.</summary>
+    public void TrimExcess()
     {
-        var items = new T[2 * _items.Length];
+        while (_items.Length > LeastRoom && Count < _items.Length / 4)
+            Resize(_items.Length / 2);
+    }
+
+    private void Resize(int room)
+    {
+        var items = new T[room];
         for (var place = First; place < Next; place++)
             items[place & items.Length - 1] = this[place];
         _items = items;

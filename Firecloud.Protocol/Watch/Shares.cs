@@ -1,8 +1,8 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Shares a bounded number of places among clients, without taking one away from anybody. A client gets another while it has fewer
-/// than are free, so at most half of all. The clients of one machine together get at most seven eighths.
+/// Shares a bounded number of places among clients, without taking one away from anybody. A client gets another while it has
+/// fewer than are free, so at most half of all. The clients of one machine together get at most seven eighths.
 /// </summary>
 /// <param name="places">All there are.</param>
 /// <remarks>Dynamic thresholds: Choudhury and Hahne 1998.</remarks>

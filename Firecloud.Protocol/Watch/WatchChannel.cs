@@ -10,7 +10,8 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
 {
     private const int MostInAnswer = 48 * 1024; // bytes
 
-    private const int MostPlaces = 256 * 1024;
+    private const int MostPlaces = 100_000;
+    private const int PlaceBytes = 200; // also of one whose state is gone; the ring is half empty on average
 
     private readonly Ring<WatchedState?> _states = new(); // null where a newer state of the key has followed
     private readonly Dictionary<Key, long> _places = [];
@@ -37,6 +38,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
 
     /// <summary>Somebody has begun here, and rests on nothing being missed.</summary>
     public bool IsOpen { get; set; }
+
+    /// <summary>No question waits here.</summary>
+    public bool IsUnused => Waiting.Count + Openings.Count == 0;
 
     /// <summary>When somebody asked last.</summary>
     public long AskedMs { get; set; }
@@ -73,7 +77,13 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
         _places[state.Key] = _states.Next;
         _states.Add(state);
         Bytes += state.BytesHeld;
-        while (Bytes > mostBytes || _states.Count > MostPlaces)
+        Trim(mostBytes);
+    }
+
+    /// <summary>Forgets the oldest states until it takes no more than so many bytes.</summary>
+    public void Trim(long mostBytes)
+    {
+        while (Bytes + _states.Count * PlaceBytes > mostBytes || _states.Count > MostPlaces)
         {
             if (_states[_states.First] is { } oldest)
             {
@@ -82,6 +92,9 @@ internal sealed class WatchChannel(byte[] prefix, ulong number)
             }
             _states.RemoveFirst();
         }
+        _states.TrimExcess();
+        if (_places.Capacity > 16 + 4 * _places.Count)
+            _places.TrimExcess();
     }
 
     /// <summary>The keys that were told from a place on.</summary>

@@ -10,6 +10,8 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// <summary>And that of a prefix.</summary>
     public const int KeptMs = 60_000;
 
+    private const int LeftAfterMs = 3000; // who still watches asks every two seconds
+
     private readonly List<WatchChannel> _all = [];
     private readonly Dictionary<byte[], WatchChannel> _byPrefix = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], WatchChannel> _byKey = new(BytesComparer.Instance);
@@ -22,17 +24,19 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// <summary>See <see cref="WatchHub.Answers"/>.</summary>
     public List<(object Asker, object Answer)> Answers { get; } = [];
 
+    private long BytesOfEach => limits.Bytes / _all.Count;
+
     public WatchChannel? Find(WatchQuestion question) => TableOf(question.IsOneKey).GetValueOrDefault(question.Prefix);
 
     /// <summary>Lets a question wait until its <see cref="Reply"/>, or refuses it at once.</summary>
-    public bool Admit(WatchQuestion question, Watcher asker)
+    public bool Admit(WatchQuestion question, Watcher asker, long nowMs)
     {
         var why =
             question.Prefix.Length > limits.Prefix
                 ? $"The prefix has {question.Prefix.Length} bytes; keys have at most {limits.Prefix}."
                 : _waiting.WhyNot(asker.From, "watches");
         if (Find(question) is null)
-            why ??= _opened.WhyNot(asker.From, "different keys and prefixes");
+            why ??= MakeRoom(asker.From, nowMs);
         if (why is null)
             _waiting.Take(asker.From);
         else
@@ -62,23 +66,13 @@ internal sealed class WatchChannels(WatchLimits limits)
         TableOf(channel.IsOneKey).Add(channel.Prefix, channel);
         _all.Add(channel);
         _opened.Take(channel.OpenedBy);
+        foreach (var each in _all)
+            each.Trim(BytesOfEach);
         FindLengths();
     }
 
     /// <summary>Forgets those that nobody has asked for lately.</summary>
-    public void ForgetUnused(long nowMs)
-    {
-        var unused = _all.FindAll(c => nowMs - c.AskedMs >= (c.IsOneKey ? OneKeyKeptMs : KeptMs));
-        foreach (var channel in unused)
-        {
-            Refuse(channel, "This node could not answer in time. Ask another one.");
-            TableOf(channel.IsOneKey).Remove(channel.Prefix);
-            _all.Remove(channel);
-            _opened.Give(channel.OpenedBy);
-        }
-        if (unused.Count > 0)
-            FindLengths();
-    }
+    public void ForgetUnused(long nowMs) => Forget(c => nowMs - c.AskedMs >= (c.IsOneKey ? OneKeyKeptMs : KeptMs));
 
     public bool Has(Key key)
     {
@@ -94,14 +88,34 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// <summary>Tells all of them that the key belongs to.</summary>
     public void Tell(in WatchedState state)
     {
-        var mostBytes = limits.Bytes / Math.Max(1, _all.Count);
         var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
         foreach (var length in _lengths)
         {
             if (length <= state.Key.Length && byPrefix.TryGetValue(state.Key.Span[..length], out var channel))
-                channel.Tell(state, mostBytes);
+                channel.Tell(state, BytesOfEach);
         }
-        _byKey.GetValueOrDefault(state.Key.Bytes)?.Tell(state, mostBytes);
+        _byKey.GetValueOrDefault(state.Key.Bytes)?.Tell(state, BytesOfEach);
+    }
+
+    // Null, or why there is no room. What nobody watches any more keeps nobody out.
+    private string? MakeRoom(Requester who, long nowMs)
+    {
+        const string what = "different keys and prefixes";
+        if (_opened.WhyNot(who, what) is not null)
+            Forget(c => c.IsUnused && nowMs - c.AskedMs >= LeftAfterMs);
+        return _opened.WhyNot(who, what);
+    }
+
+    private void Forget(Predicate<WatchChannel> which)
+    {
+        foreach (var channel in _all.FindAll(which))
+        {
+            Refuse(channel, "This node could not answer in time. Ask another one.");
+            TableOf(channel.IsOneKey).Remove(channel.Prefix);
+            _opened.Give(channel.OpenedBy);
+        }
+        if (_all.RemoveAll(which) > 0)
+            FindLengths();
     }
 
     private Dictionary<byte[], WatchChannel> TableOf(bool isOneKey) => isOneKey ? _byKey : _byPrefix;

@@ -119,7 +119,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     public void OnQuestion(WatchQuestion question, object replyTo, long nowMs, Requester from = default)
     {
         var asker = new Watcher(replyTo, from);
-        if (!_channels.Admit(question, asker))
+        if (!_channels.Admit(question, asker, nowMs))
             return;
         var channel = _channels.Find(question);
         if (IsIdle)
@@ -424,6 +424,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var (covered, keys) = (0u, channel.Has(channel.Number, opening.After) ? channel.KeysFrom(opening.After) : null);
         if (keys is null)
             return null;
+        // A get that began here before he came may yet tell what is older than he knows, unless he has read the key himself.
+        keys.UnionWith(opening.UnderWay!.Where(p => !p.IsSettled).Select(p => p.Key));
         foreach (var place in opening.Token!.Places.Where(p => (answered >> p.Member & 1) != 0))
         {
             var feed = _feeds[place.Member];

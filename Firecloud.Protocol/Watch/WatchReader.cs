@@ -34,7 +34,7 @@ internal sealed class WatchReader(WatchQuestion first, Rules? rules = null)
         foreach (var state in answer.States)
         {
             var isRead = _read.TryGetValue(state.Key, out var read);
-            var isOrdered = isRead && !state.Version.IsNone;
+            var isOrdered = isRead && !state.Version.IsNone && !read.Version.IsNone;
             if (isOrdered && state.Version <= read.Version)
                 continue;
             var isUnsure = !isOrdered && (isRead || nowMs - _listedMs <= UnsureMs);

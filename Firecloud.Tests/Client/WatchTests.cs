@@ -51,6 +51,12 @@ public sealed class WatchTests
         await client.DeleteAsync("a");
         Assert.Equal("Deleted a", await next);
         Assert.Throws<ArgumentException>(() => client.WatchKeyAsync(""));
+        await Assert.ThrowsAsync<ArgumentException>(() => client.WatchKeyAsync(new byte[1025]).FirstAsync().AsTask());
+        var local = FirecloudClient.For(cluster.System(0));
+        await using var closed = local.WatchKeyAsync("a").GetAsyncEnumerator();
+        Assert.Equal("Current", await NextAsync(closed));
+        await local.DisposeAsync();
+        await Assert.ThrowsAsync<FirecloudException>(() => NextAsync(closed));
     }
 
     [Fact]

@@ -195,6 +195,40 @@ public sealed class WatchHubTests
         Assert.Equal([Key], bench.Gets);
     }
 
+    [Fact]
+    public void Places_of_states_that_were_replaced_count_as_memory()
+    {
+        var channel = new WatchChannel([], 1);
+        for (var i = 1; i <= 1000; i++)
+            channel.Tell(new WatchedState(Key, Version(i), true, [], 0), mostBytes: 10_000);
+        Assert.Equal((false, true), (channel.Has(1, 900), channel.Has(1, 990)));
+    }
+
+    [Fact]
+    public void A_value_is_no_news_after_its_key_was_read_as_gone_for_good()
+    {
+        var reader = new WatchReader(new WatchQuestion([], 0, 0, null));
+        reader.OnRead(Key, EntryVersion.None, 0);
+        var (news, toRead) = reader.Take(
+            new WatchAnswer(1, 1, null, false, null, [new WatchedState(Key, Version(4), true, [], 0)]),
+            1
+        );
+        Assert.Empty(news);
+        Assert.Equal([Key], toRead);
+    }
+
+    [Fact]
+    public void Who_comes_from_another_node_reads_himself_what_a_slow_get_may_yet_tell()
+    {
+        var bench = new HubBench(Rules.Protocol);
+        var places = bench.Begin().Token!.Places;
+        bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(4)));
+        var further = new WatchToken([.. places.Select(p => p.Member == 1 ? p with { Next = 1 } : p)]);
+        Assert.Null(bench.Ask(new WatchQuestion([], 0, 0, further)));
+        bench.NowMs += 1000;
+        Assert.Equal([Key], bench.Take()!.Missed);
+    }
+
     private static EntryVersion Version(int sequence) => new(new Ballot(1, 1, 0, 1), (ulong)sequence);
 
     /// <summary>A hub at member 3, whose members answer as a test says.</summary>

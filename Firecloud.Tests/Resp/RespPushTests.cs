@@ -18,6 +18,8 @@ public sealed class RespPushTests
         await other.AskAsync("SET", "read", "1");
         Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON"));
         Assert.Equal("\"1\"", await caching.AskAsync("GET", "read"));
+        Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON")); // forgets nothing
+        Assert.StartsWith("-ERR BCAST", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST"), StringComparison.Ordinal);
         await other.AskAsync("SET", "not read", "1");
         await other.AskAsync("SET", "read", "2");
         Assert.Equal("[\"invalidate\", [\"read\"]]", await caching.ReadAsync());
@@ -36,10 +38,21 @@ public sealed class RespPushTests
         await using var caching = await cluster.ConnectAsync(1, protocol: 3);
         await using var other = await cluster.ConnectAsync(2);
         Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "a:", "PREFIX", "b:"));
+        Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "d:")); // one more
         foreach (var key in new[] { "c:1", "a:1", "b:1" })
             await other.AskAsync("SET", key, "1");
         var told = new[] { await caching.ReadAsync(), await caching.ReadAsync() };
         Assert.Equal(["[\"invalidate\", [\"a:1\"]]", "[\"invalidate\", [\"b:1\"]]"], told.Order(StringComparer.Ordinal));
+    }
+
+    [Fact]
+    public async Task At_a_node_that_is_cut_off_it_is_told_to_forget_everything()
+    {
+        await using var cluster = await RespCluster.StartAsync();
+        await using var caching = await cluster.ConnectAsync(1, protocol: 3);
+        Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON"));
+        await cluster.Nodes.CutAsync([1], [0, 2, 3]);
+        Assert.Equal("[\"invalidate\", nil]", await caching.ReadAsync());
     }
 
     [Fact]

@@ -73,10 +73,11 @@ internal static class PushCommands
             return Fail(WhyNoPrefix(call, wrong)!);
         if (isBroadcast && prefixes.Count == 0)
             prefixes.Add([]);
-        pushes.Cache(isBroadcast ? prefixes.Select(Encoding.UTF8.GetString).ToHashSet() : null);
+        if (pushes.TryCache(isBroadcast ? prefixes.Select(Encoding.UTF8.GetString).ToHashSet() : null) is not { } undo)
+            return Fail("ERR BCAST can't be switched on or off while tracking is on: say CLIENT TRACKING OFF first.");
         if (await FollowAsync(call) is not { } error)
             return writer => writer.Ok();
-        pushes.CacheNothing();
+        undo();
         return Fail(error);
     }
 

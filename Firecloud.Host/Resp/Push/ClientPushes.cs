@@ -64,12 +64,20 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
 
     /// <summary>It caches what it reads from now on, or all keys with some prefixes.</summary>
     /// <param name="prefixes">Null: what it reads.</param>
-    public void Cache(IReadOnlySet<string>? prefixes)
+    /// <returns>Takes it back; null where it caches in the other way. What it has cached before is still told of.</returns>
+    public Action? TryCache(IReadOnlySet<string>? prefixes)
     {
         lock (_lock)
         {
-            (_cached, _cachesWhatItReads) = (prefixes, prefixes is null);
-            ClearRead();
+            if (prefixes is null ? _cached is not null : _cachesWhatItReads)
+                return null;
+            var before = (_cached, _cachesWhatItReads);
+            (_cached, _cachesWhatItReads) = (prefixes?.Union(_cached ?? prefixes).ToHashSet(), prefixes is null);
+            return () =>
+            {
+                lock (_lock)
+                    (_cached, _cachesWhatItReads) = before;
+            };
         }
     }
 

@@ -24,6 +24,9 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
+    // A node that is cut off hears of nothing: its clients must not go on believing what they cache.
+    private static readonly WatchOptions Options = new() { OnlyChanges = true, Patience = Patience };
+
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
     private readonly CancellationTokenSource _stopping = new();
@@ -59,7 +62,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
         }
         catch (Exception e) when (e is TimeoutException or OperationCanceledException)
         {
-            return "NOQUORUM This node does not hear of changes now. Try again, or ask another one.";
+            return "NOQUORUM This node does not hear of changes now, or watches too many prefixes. Try again, or ask another one.";
         }
     }
 
@@ -123,7 +126,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
             {
                 try
                 {
-                    await foreach (var told in client.WatchAsync(prefix, new WatchOptions { OnlyChanges = true }, stop))
+                    await foreach (var told in client.WatchAsync(prefix, Options, stop))
                     {
                         // What was read between the failure and now was watched by nobody.
                         if (hasFailed)
