@@ -61,7 +61,7 @@ public static class FirecloudWatches
 {
     private const int ReadAtOnce = 256;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
-    private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4); // a node says something every two seconds
+    private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4); // a node says something within three seconds
 
     /// <summary>
     /// Tells the keys that begin with a prefix, then each change. It goes on at other nodes by itself, for ever.

@@ -35,7 +35,7 @@ esac
 
 need_sdk
 case "$1" in
-    peers|versions|telemetry|targets|growth|replace|clients)
+    peers|versions|telemetry|targets|growth|replace|clients|watch)
         need_build
         export FIRECLOUD_DLL="$dll" ;;
 esac

@@ -11,7 +11,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
 {
     private const long Bytes = 64 << 20;
     private const int BusyTickMs = 5;
-    private const int IdleTickMs = 500;
+    private const int IdleTickMs = 1000;
     private const int GetTimeoutMs = 3000;
 
     private readonly WatchHub _hub = new(

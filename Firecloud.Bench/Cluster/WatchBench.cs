@@ -1,16 +1,19 @@
 using System.CommandLine;
 using System.Diagnostics;
 using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers;
 using Firecloud.Bench.Report;
 using Firecloud.Client;
+using Firecloud.Testing;
 using HdrHistogram;
+using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Cluster;
 
-/// <summary>What watching keys costs: four nodes in memory, the writer and all watchers are in this process.</summary>
+/// <summary>What watching keys costs, while they are written and while they are not.</summary>
 internal static class WatchBench
 {
-    private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(60);
 
     public static Command Command()
     {
@@ -39,11 +42,18 @@ internal static class WatchBench
         return command;
     }
 
-    private static async Task<int> RunAsync(int watchers, int clients, Writes busy)
+    private static async Task<int> RunAsync(int watchers, int clients, Writes writes)
+    {
+        await UnderLoadAsync(watchers, clients, writes);
+        await IdleAsync(watchers, clients);
+        return 0;
+    }
+
+    // Four nodes in memory, the writer and all watchers are in this process.
+    private static async Task UnderLoadAsync(int watchers, int clients, Writes writes)
     {
         await using var cluster = await LocalCluster.StartAsync(clients + 1);
         using var stop = new CancellationTokenSource();
-        var (writer, idle) = (cluster.Clients[0], new Writes(0, 0, IdleTime));
         var table = new Table(
             "watchers",
             "puts per second",
@@ -52,28 +62,56 @@ internal static class WatchBench
             "processors, % of one",
             "memory, MB"
         );
-        await MeasureAsync(writer, [], busy); // warms up
-        table.Add(await MeasureAsync(writer, [], busy));
-        table.Add(await MeasureAsync(writer, [], idle));
-        Watcher[] all = [.. Enumerable.Range(0, watchers).Select(i => new Watcher(cluster.Clients[1 + i % clients], stop.Token))];
-        await Task.WhenAll(all.Select(w => w.Began));
-        table.Add(await MeasureAsync(writer, all, idle));
-        table.Add(await MeasureAsync(writer, all, busy));
-        table.Add(await MeasureAsync(writer, all, idle));
+        await MeasureAsync(cluster.Clients[0], [], writes); // warms up
+        table.Add(await MeasureAsync(cluster.Clients[0], [], writes));
+        var all = await BeginAsync([.. cluster.Clients.Skip(1)], watchers, stop.Token);
+        table.Add(await MeasureAsync(cluster.Clients[0], all, writes));
         await stop.CancelAsync();
-        await Task.Delay(Protocol.WatchChannels.KeptMs); // then the nodes have forgotten them
-        table.Add(await MeasureAsync(writer, [], idle));
         Console.WriteLine(table.ToMarkdown());
-        return 0;
+    }
+
+    // Two clusters of processes at one time, with equally many clients: an idle one's cost changes from minute to minute by more
+    // than watchers add.
+    private static async Task IdleAsync(int watchers, int clients)
+    {
+        using var folder = new WorkFolder();
+        using var stop = new CancellationTokenSource();
+        await using var watched = await FirecloudServers.StartAsync(folder.Sub("watched"), onDisk: false);
+        await using var other = await FirecloudServers.StartAsync(folder.Sub("other"), onDisk: false);
+        var all = await Task.WhenAll(
+            Enumerable.Range(0, 2 * clients).Select(i => FirecloudClient.ConnectAsync((i < clients ? watched : other).Addresses))
+        );
+        var table = new Table("idle watchers", "their four nodes, % of one processor", "four other nodes", "difference");
+        foreach (var count in (int[])[0, watchers])
+        {
+            await BeginAsync(all[..clients], count, stop.Token);
+            await Task.Delay(IdleTime / 4); // what came before dies down
+            var used = await Task.WhenAll(UsedAsync(watched), UsedAsync(other));
+            table.Add(Spread.Text(count), Spread.Text(used[0]), Spread.Text(used[1]), Spread.Text(used[0] - used[1]));
+        }
+        await stop.CancelAsync();
+        foreach (var client in all)
+            await client.DisposeAsync();
+        Console.WriteLine(table.ToMarkdown());
+
+        static async Task<double> UsedAsync(FirecloudServers nodes)
+        {
+            var before = nodes.Servers.Sum(s => s.CpuSeconds);
+            await Task.Delay(IdleTime);
+            return 100 * (nodes.Servers.Sum(s => s.CpuSeconds) - before) / IdleTime.TotalSeconds;
+        }
+    }
+
+    private static async Task<Watcher[]> BeginAsync(FirecloudClient[] clients, int watchers, CancellationToken stop)
+    {
+        Watcher[] all = [.. Enumerable.Range(0, watchers).Select(i => new Watcher(clients[i % clients.Length], stop))];
+        await Task.WhenAll(all.Select(w => w.Began));
+        return all;
     }
 
     private static async Task<string[]> MeasureAsync(FirecloudClient writer, Watcher[] watchers, Writes writes)
     {
-        await Task.Delay(TimeSpan.FromSeconds(5)); // what came before dies down
         var delays = new LongHistogram(Watcher.MostMicros, 2);
-        foreach (var watcher in watchers)
-            watcher.MoveDelaysTo(delays);
-        delays.Reset();
         var (clock, used, puts) = (
             Stopwatch.StartNew(),
             Environment.CpuUsage.TotalTime,
@@ -85,12 +123,12 @@ internal static class WatchBench
                 puts.Add(
                     writer.PutAsync($"w/{puts.Count % writes.Keys}", BitConverter.GetBytes(Stopwatch.GetTimestamp())).AsTask()
                 );
-            await Task.Delay(writes.PerSecond == 0 ? 1000 : 1);
+            await Task.Delay(1);
         }
         var done = (await Task.WhenAll(puts)).Count(p => p.IsDone);
         var (seconds, cpu) = (clock.Elapsed.TotalSeconds, 100 * (Environment.CpuUsage.TotalTime - used) / clock.Elapsed);
         foreach (var watcher in watchers)
-            watcher.MoveDelaysTo(delays);
+            watcher.AddDelaysTo(delays);
         var isTold = delays.TotalCount > 0;
         return
         [
@@ -116,13 +154,10 @@ internal static class WatchBench
 
         public Task Began => _began.Task;
 
-        public void MoveDelaysTo(LongHistogram all)
+        public void AddDelaysTo(LongHistogram all)
         {
             lock (_delays)
-            {
                 all.Add(_delays);
-                _delays.Reset();
-            }
         }
 
         // It ends by being cancelled.

@@ -2,7 +2,7 @@
 // bytes. Append only.
 namespace Firecloud.Protocol;
 
-/// <summary>Asks a member which keys it has accepted writes of. It answers when there are some, or after a second.</summary>
+/// <summary>Asks a member which keys it has accepted writes of. It answers when there are some, or after 1.5 s.</summary>
 /// <param name="From">The member that follows.</param>
 /// <param name="Epoch">The epoch of its configuration.</param>
 /// <param name="Log">The log that it follows; 0 where it begins.</param>

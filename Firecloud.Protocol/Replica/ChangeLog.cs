@@ -19,7 +19,7 @@ internal sealed class ChangeLog(Random random, int self, Rules rules)
     private const int MostFollowed = 64 * 1024; // entries: seconds under full load
     private const int MostInAnswer = 32 * 1024; // bytes, about
     private const int EachChange = 24; // bytes of a version
-    private const long AnswerAfterMs = 1000;
+    private const long AnswerAfterMs = 1500; // half of what who follows waits
     private const long FollowedForMs = 60_000;
 
     private readonly Ring<Change> _changes = new();

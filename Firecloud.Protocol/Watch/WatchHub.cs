@@ -37,7 +37,7 @@ internal sealed record WatchLimits(long Bytes)
 /// <param name="rules">For tests; the protocol's where null.</param>
 internal sealed class WatchHub(Configuration configuration, int self, WatchLimits limits, Random random, Rules? rules = null)
 {
-    private const long SilentMs = 3000; // a member answers within a second
+    private const long SilentMs = 3000; // a member answers within half of it
     private const long AnswerAfterMs = 2000;
     private const long RestMs = 20; // before a member is asked again that has told only of keys that nobody watches
     private const int QuickTries = 8; // gets of one key, each after twice the time; further ones go with the ticks
