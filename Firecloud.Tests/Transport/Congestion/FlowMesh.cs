@@ -153,7 +153,7 @@ internal sealed class FlowMesh
                 QueueCapBytes = 64 << 20,
                 MaxMessageBytes = 100_000,
                 MaxAssociations = 8,
-                AckDelayUs = 5_000,
+                AckDelayUs = 2_000,
                 InitialProbeUs = 50_000,
                 MinProbeUs = 10_000,
                 MaxProbeUs = 100_000,

@@ -49,10 +49,10 @@ public class ReplayTests(ITestOutputHelper output)
         a.At(b, "recorder").Tell("before");
         await UdpSystem.Until(() => a.Received.Contains("before") && b.Received.Contains("before"), "messages before");
         var (receivedByA, receivedByB) = (a.Received.Count, b.Received.Count);
+        // Only a seal tells the two directions of a session apart: without a secret, data that is sent back is a forgery.
+        var sentBack = fromB.Where(d => isSealed || d[1] != (byte)DatagramKind.Data).ToArray();
         var random = new Random(11);
-        foreach (
-            var (sender, target, recorded) in new[] { (a, b, fromA.ToArray()), (b, a, fromB.ToArray()), (a, b, fromB.ToArray()) }
-        )
+        foreach (var (sender, target, recorded) in new[] { (a, b, fromA.ToArray()), (b, a, fromB.ToArray()), (a, b, sentBack) })
         {
             random.Shuffle(recorded);
             foreach (var datagram in recorded.Concat(recorded.Where(d => d[1] != (byte)DatagramKind.Data)))
