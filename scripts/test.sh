@@ -125,6 +125,9 @@ run() {
     fi
 }
 
+# Hundreds of processes here live for seconds. What .NET does for those that live long only makes them start later.
+export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 # hexadecimal
+
 need_sdk
 if [[ -z "$fast" ]]; then
     need python3 python3
