@@ -53,7 +53,8 @@ public static class FirecloudServices
 
     /// <summary>
     /// Lets HybridCache forget at once what another instance has changed or removed. Without it an entry is served from this
-    /// process' memory until its local expiration.
+    /// process' memory until its local expiration. The whole <c>IMemoryCache</c> is emptied when the watch begins,
+    /// and after a gap.
     /// </summary>
     /// <param name="services">The application's, with HybridCache and <c>AddFirecloudCache</c>.</param>
     /// <param name="prefix">The same as there.</param>

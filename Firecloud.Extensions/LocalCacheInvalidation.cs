@@ -16,8 +16,8 @@ internal sealed class LocalCacheInvalidation(FirecloudClient client, IMemoryCach
         {
             if (told.Key.Bytes is not null)
                 memory.Remove(told.Key.Text[prefix.Length..]);
-            else if (told.Kind == WatchEventKind.Gap && memory is MemoryCache all)
-                all.Clear(); // any may have changed
+            else if (told.Kind == WatchEventKind.Current && memory is MemoryCache all)
+                all.Clear(); // any may have changed before the watch stood, or in a gap
         }
     }
 }

@@ -5,6 +5,7 @@ using Firecloud.Client;
 using Firecloud.Tests.Client;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.Hybrid;
+using Microsoft.Extensions.Caching.Memory;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Hosting;
 using Xunit;
@@ -157,32 +158,49 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
         Assert.Null(await _cache.GetAsync(_key));
     }
 
-    [Fact]
-    public async Task HybridCache_forgets_at_once_what_another_instance_has_removed()
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task HybridCache_forgets_at_once_what_another_instance_has_removed(bool watchesBefore)
     {
-        await using var mine = await InstanceAsync();
-        await using var other = await InstanceAsync();
+        await using var mine = Instance();
+        await using var other = Instance();
         var (near, far) = (mine.GetRequiredService<HybridCache>(), other.GetRequiredService<HybridCache>());
+        if (watchesBefore)
+            await WatchAsync(other);
         Assert.Equal("old", await near.GetOrCreateAsync(_key, _ => ValueTask.FromResult("old")));
         await _cache.UntilThereAsync(_key);
         Assert.Equal("old", await far.GetOrCreateAsync(_key, _ => ValueTask.FromResult("never")));
         await near.RemoveAsync(_key);
+        if (!watchesBefore)
+            await WatchAsync(other);
         for (var clock = Stopwatch.StartNew(); await far.GetOrCreateAsync(_key, _ => ValueTask.FromResult("new")) == "old"; )
+        {
             Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), "The old value stays.");
-        foreach (var service in mine.GetServices<IHostedService>().Concat(other.GetServices<IHostedService>()))
+            await Task.Delay(5);
+        }
+        foreach (var service in other.GetServices<IHostedService>())
             await service.StopAsync(default);
     }
 
-    private async Task<ServiceProvider> InstanceAsync()
+    // Returns once the watch stands: then the instance forgets what it had before.
+    private static async Task WatchAsync(ServiceProvider instance)
+    {
+        var forgotten = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var options = new MemoryCacheEntryOptions().RegisterPostEvictionCallback((_, _, _, _) => forgotten.SetResult());
+        instance.GetRequiredService<IMemoryCache>().Set("earlier", 0, options);
+        foreach (var service in instance.GetServices<IHostedService>())
+            await service.StartAsync(default);
+        await forgotten.Task.WaitAsync(TimeSpan.FromSeconds(20));
+    }
+
+    private ServiceProvider Instance()
     {
         var services = new ServiceCollection()
             .AddFirecloud(o => o.Nodes.Add(_node))
             .AddFirecloudCache()
             .AddFirecloudCacheInvalidation();
         services.AddHybridCache();
-        var provider = services.BuildServiceProvider();
-        foreach (var service in provider.GetServices<IHostedService>())
-            await service.StartAsync(default);
-        return provider;
+        return services.BuildServiceProvider();
     }
 }
