@@ -220,7 +220,11 @@ public sealed class RespLoginTests
         await using var client = await LogInAsync();
         var strangers = new List<RespTestClient>();
         for (var i = 0; i < 20; i++)
+        {
             strangers.Add(await cluster.ConnectAsync());
+            // Connections get their places on several threads: only an answer shows that this one is older than the next.
+            Assert.StartsWith("-NOAUTH", await strangers[^1].AskAsync("GET", "k"), StringComparison.Ordinal);
+        }
         await using var second = await LogInAsync();
         Assert.Equal("+PONG", await client.AskAsync("PING"));
         // Every client's place is taken: a third one is told so, once it has logged in.

@@ -62,11 +62,7 @@ public class DatagramLayoutTests
             ChecksumSeal.Instance.Close(datagram);
             DatagramHeader.TryRead(datagram, ChecksumSeal.Instance, out _, out _);
         }
-        Once();
-        var before = GC.GetAllocatedBytesForCurrentThread();
-        for (var i = 0; i < 1_000; i++)
-            Once();
-        Assert.Equal(before, GC.GetAllocatedBytesForCurrentThread());
+        Assert.Equal(0, Garbage.BytesOf(1_000, Once));
     }
 
     [Fact]

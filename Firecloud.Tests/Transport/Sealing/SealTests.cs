@@ -314,12 +314,7 @@ public class SealTests
             if (receiver.Open(datagram) != DatagramError.None)
                 throw new InvalidOperationException("It did not open.");
         }
-        for (var i = 0; i < 100; i++)
-            Once();
-        var before = GC.GetAllocatedBytesForCurrentThread();
-        for (var i = 0; i < 1_000; i++)
-            Once();
-        Assert.Equal(before, GC.GetAllocatedBytesForCurrentThread());
+        Assert.Equal(0, Garbage.BytesOf(1_000, Once));
     }
 
     [Fact]

@@ -87,11 +87,7 @@ public sealed class BatchTests : IDisposable
         if (!IsHere)
             return;
         var (batch, received, datagram, target) = (new SendBatch(), new ReceiveBatch(16), new byte[1_200], Target);
-        Round(); // compiles
-        var before = GC.GetAllocatedBytesForCurrentThread();
-        for (var round = 0; round < 100; round++)
-            Round();
-        Assert.Equal(before, GC.GetAllocatedBytesForCurrentThread());
+        Assert.Equal(0, Garbage.BytesOf(100, Round));
 
         void Round()
         {
