@@ -78,9 +78,10 @@ internal static class WatchBench
         using var stop = new CancellationTokenSource();
         await using var watched = await FirecloudServers.StartAsync(folder.Sub("watched"), onDisk: false);
         await using var other = await FirecloudServers.StartAsync(folder.Sub("other"), onDisk: false);
-        var all = await Task.WhenAll(
-            Enumerable.Range(0, 2 * clients).Select(i => FirecloudClient.ConnectAsync((i < clients ? watched : other).Addresses))
-        );
+        var patient = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) }; // eight nodes compile at once
+        var all = new FirecloudClient[2 * clients];
+        for (var i = 0; i < all.Length; i++)
+            all[i] = await FirecloudClient.ConnectAsync((i < clients ? watched : other).Addresses, patient);
         var table = new Table("idle watchers", "their four nodes, % of one processor", "four other nodes", "difference");
         foreach (var count in (int[])[0, watchers])
         {
