@@ -246,8 +246,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         Ask(nowMs);
         var heard = Members(f => nowMs - f.HeardMs < SilentMs);
-        // Members that have started since count only for who begins after them.
-        if (!_channels.All.Any(c => c.IsOpen) && Votes.IsQuorum(heard) && !Votes.IsQuorum(Counting))
+        // Members that have started since count only for who begins after them, and those that are silent cover nobody's hole.
+        if (Votes.IsQuorum(heard) && !_rules.MayGoOn(Votes, Counting & heard))
             BeginAnew(nowMs);
         var isCutOff = (nowMs - _beganMs >= SilentMs && !Votes.IsQuorum(heard)) || nowMs - _refusedMs >= SilentMs;
         foreach (var channel in _channels.All)

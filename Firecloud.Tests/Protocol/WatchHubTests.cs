@@ -75,12 +75,28 @@ public sealed class WatchHubTests
         Assert.IsType<Firecloud.Protocol.Wire.AdminReply>(bench.AskAnything(new WatchQuestion(new byte[2000], 0, 0, null)));
     }
 
+    // What member 0 chose with 1 before it started again stands in no log that is heard.
+    [Fact]
+    public void A_quorum_that_needs_a_member_with_a_hole_is_a_gap()
+    {
+        var bench = new HubBench(Rules.Protocol);
+        var begun = bench.Begin();
+        bench.NowMs += 5000;
+        bench.Answer(0, log: 100, after: 0, ageMs: 10);
+        bench.Answer(3, log: 13, after: 0, ageMs: 10_100);
+        var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token));
+        bench.NowMs += 500;
+        Assert.True((told ?? bench.Take()) is { Begins: true, Missed: null });
+    }
+
     [Fact]
     public void One_member_less_is_no_gap()
     {
         var bench = new HubBench(Rules.Protocol);
         var begun = bench.Begin();
         bench.NowMs += 5000;
+        bench.Answer(1, log: 11, after: 0, ageMs: 6000);
+        bench.Answer(3, log: 13, after: 0, ageMs: 6000);
         bench.Answer(0, log: 100, after: 0, ageMs: 10);
         bench.Answer(2, log: 12, after: 0, ageMs: 6000, new Change(Key, Version(1)));
         Assert.Equal([Key], bench.Gets);
