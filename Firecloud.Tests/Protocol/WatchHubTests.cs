@@ -32,7 +32,7 @@ public sealed class WatchHubTests
             bench.Answer(1, log: 101, after: 0, ageMs: 10);
             bench.Answer(2, log: 12, after: 0, ageMs: 6000);
             bench.Answer(3, log: 13, after: 0, ageMs: 6000);
-            var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token));
+            var told = bench.GoOn(begun);
             return told is { Begins: true, Missed: null };
         }
     }
@@ -45,7 +45,7 @@ public sealed class WatchHubTests
         bench.NowMs += 5000;
         for (var member = 0; member < 4; member++)
             bench.Answer(member, 10 + (ulong)member, after: 5000, ageMs: 10_100);
-        var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token));
+        var told = bench.GoOn(begun);
         Assert.True(told is { Begins: true, Missed: null });
     }
 
@@ -61,7 +61,7 @@ public sealed class WatchHubTests
             for (var other = 0; other < 4; other++)
                 bench.Answer(other, 10 + (ulong)other, after: other >= member ? 5000 : 0, ageMs: 60_000);
         }
-        var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token));
+        var told = bench.GoOn(begun);
         Assert.NotEqual(true, told?.Begins);
     }
 
@@ -84,7 +84,7 @@ public sealed class WatchHubTests
         bench.NowMs += 5000;
         bench.Answer(0, log: 100, after: 0, ageMs: 10);
         bench.Answer(3, log: 13, after: 0, ageMs: 10_100);
-        var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token));
+        var told = bench.GoOn(begun);
         bench.NowMs += 500;
         Assert.True((told ?? bench.Take()) is { Begins: true, Missed: null });
     }
@@ -101,7 +101,7 @@ public sealed class WatchHubTests
         bench.Answer(2, log: 12, after: 0, ageMs: 6000, new Change(Key, Version(1)));
         Assert.Equal([Key], bench.Gets);
         bench.Got(Key, Version(1), "v");
-        var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token))!;
+        var told = bench.GoOn(begun)!;
         Assert.False(told.Begins);
         Assert.Equal("v"u8.ToArray(), Assert.Single(told.States).Value);
     }
@@ -162,7 +162,7 @@ public sealed class WatchHubTests
         var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, null));
         Assert.True(told is { Begins: true, Missed: null });
         // With a token it is enough to read the keys.
-        told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token));
+        told = bench.GoOn(begun);
         Assert.Equal(100, told!.Missed!.Count);
     }
 
@@ -171,7 +171,7 @@ public sealed class WatchHubTests
     {
         var bench = new HubBench(Rules.Protocol, bytes: 1000);
         var begun = bench.Begin();
-        Assert.Null(bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token)));
+        Assert.Null(bench.GoOn(begun));
         bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(1)));
         bench.Got(Key, Version(1), new string('x', 2000));
         Assert.Equal([Key], (bench.Take() ?? bench.Take())!.Missed);
@@ -312,6 +312,8 @@ public sealed class WatchHubTests
             _hub.OnQuestion(question, this, NowMs);
             return Take();
         }
+
+        public WatchAnswer? GoOn(WatchAnswer last) => Ask(new WatchQuestion([], last.Channel, last.UpTo, last.Token));
 
         public WatchAnswer? Take()
         {

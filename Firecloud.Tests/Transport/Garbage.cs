@@ -4,8 +4,8 @@ namespace Firecloud.Tests.Transport;
 internal static class Garbage
 {
     /// <summary>
-    /// Bytes for so many calls: the least of three counts. The runtime now and then charges a thread some kilobytes of its own, while
-    /// what the work allocates is in every count.
+    /// Bytes for so many calls: the least of three counts. The runtime now and then charges a thread some kilobytes of its own.
+    /// What the work allocates is in every count.
     /// </summary>
     public static long BytesOf(int calls, Action work)
     {
