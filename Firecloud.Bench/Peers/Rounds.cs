@@ -14,7 +14,7 @@ internal sealed class Rounds(Arena arena)
     /// <summary>
     /// How long a store is under its loads before the first round: code is compiled again while it is in use.
     /// </summary>
-    public TimeSpan WarmUp { get; init; } = TimeSpan.FromSeconds(10);
+    public TimeSpan WarmUp { get; init; } = TimeSpan.FromSeconds(30);
 
     /// <summary>Runs all rounds; what is not installed is left out.</summary>
     /// <param name="figures">What is measured.</param>
@@ -61,7 +61,7 @@ internal sealed class Rounds(Arena arena)
     {
         Say($"starting and warming: {contender.Title}");
         var peer = await arena.TurnToAsync(contender);
-        await Filler.FillAsync(peer, 0, new Workload().Keys, new Workload().Bytes);
+        await FillAsync(peer);
         var loads = _measured.Keys.Where(f => f.Contender == contender && !f.Once).ToList();
         if (loads.Count == 0)
             loads = [Figure.PerSecond(contender, new Workload { Clients = 64 })];
@@ -78,6 +78,9 @@ internal sealed class Rounds(Arena arena)
         if (due.Count == 0)
             return;
         var peer = await arena.TurnToAsync(contender);
+        // An owner that stood still looks each key up again. Without this every round would measure the seconds after a failure.
+        if (!contender.Alone)
+            await FillAsync(peer);
         foreach (var (figure, runs) in due)
         {
             runs.Add(await figure.MeasureAsync(peer, time));
@@ -86,6 +89,8 @@ internal sealed class Rounds(Arena arena)
         if (contender.Alone)
             await arena.StopAsync(contender);
     }
+
+    private static Task<double> FillAsync(IPeer peer) => Filler.FillAsync(peer, 0, new Workload().Keys, new Workload().Bytes);
 
     private static void Say(FormattableString line) => Console.Error.WriteLine(line.ToString(CultureInfo.InvariantCulture));
 }
