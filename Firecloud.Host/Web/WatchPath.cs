@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.Json;
 using System.Text.Unicode;
 using Firecloud.Client;
+using Firecloud.Protocol;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 
@@ -13,10 +14,13 @@ namespace Firecloud.Host.Web;
 internal sealed class WatchPath
 {
     private const int MostAtOnce = 64;
+    private const int MostPrefixes = 128; // with those that were left a moment ago
 
     private readonly FirecloudClient _client;
     private readonly CancellationToken _stopping;
-    private int _open;
+    private readonly Lock _lock = new();
+    private readonly Shares _open = new(MostAtOnce);
+    private readonly UserPrefixes _prefixes = new(MostPrefixes);
 
     private WatchPath(FirecloudClient client, CancellationToken stopping) => (_client, _stopping) = (client, stopping);
 
@@ -34,17 +38,16 @@ internal sealed class WatchPath
             OnlyChanges = query.ContainsKey("changes"),
             ResumeAfter = token.Length > 0 ? token : null,
         };
-        if (Interlocked.Increment(ref _open) > MostAtOnce)
+        var (who, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
+        if (Open(who, prefix) is { } why)
         {
-            Interlocked.Decrement(ref _open);
-            var why = $"{MostAtOnce} watch here already, which is the limit. Ask another node.";
             await Json.RefuseAsync(context, StatusCodes.Status503ServiceUnavailable, why);
             return;
         }
         using var ends = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
         try
         {
-            await foreach (var told in _client.WatchAsync(query["prefix"].ToString(), options, ends.Token))
+            await foreach (var told in _client.WatchAsync(prefix, options, ends.Token))
             {
                 context.Response.ContentType ??= "text/event-stream";
                 if (told.Key.Bytes is null || user.MayName(told.Key.Bytes))
@@ -61,7 +64,30 @@ internal sealed class WatchPath
         }
         finally
         {
-            Interlocked.Decrement(ref _open);
+            Close(who, prefix);
+        }
+    }
+
+    // Null, or why it can't be.
+    private string? Open(Requester who, string prefix)
+    {
+        lock (_lock)
+        {
+            if (_open.RoomOf(who) == 0)
+                return $"This user has its share of the {MostAtOnce} watches here, which is half at most. Ask another node.";
+            var why = _prefixes.Take(who, [prefix], Environment.TickCount64);
+            if (why is null)
+                _open.Take(who);
+            return why;
+        }
+    }
+
+    private void Close(Requester who, string prefix)
+    {
+        lock (_lock)
+        {
+            _open.Give(who);
+            _prefixes.Give(who, [prefix], Environment.TickCount64);
         }
     }
 

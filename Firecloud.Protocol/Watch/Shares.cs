@@ -28,6 +28,9 @@ internal sealed class Shares(int places)
                 + "other clients. Ask another node, or watch a common prefix.";
     }
 
+    /// <summary>How many more places a client would get, its machine aside.</summary>
+    public int RoomOf(Requester who) => Math.Max(0, (Free - _byClient.GetValueOrDefault(who) + 1) / 2);
+
     public void Take(Requester who) => Change(who, 1);
 
     public void Give(Requester who) => Change(who, -1);

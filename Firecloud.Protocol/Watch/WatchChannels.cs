@@ -10,7 +10,8 @@ internal sealed class WatchChannels(WatchLimits limits)
     /// <summary>And that of a prefix.</summary>
     public const int KeptMs = 60_000;
 
-    private const int LeftAfterMs = 3000; // who still watches asks every two seconds
+    /// <summary>And either, where its place is needed: who still watches asks every two seconds.</summary>
+    public const int LeftAfterMs = 3000;
 
     private readonly List<WatchChannel> _all = [];
     private readonly Dictionary<byte[], WatchChannel> _byPrefix = new(BytesComparer.Instance);

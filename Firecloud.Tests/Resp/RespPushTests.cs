@@ -56,6 +56,35 @@ public sealed class RespPushTests
     }
 
     [Fact]
+    public async Task One_user_gets_half_of_the_prefixes_however_many_connections_it_has()
+    {
+        var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
+        await using var cluster = await RespCluster.StartAsync($"users = [\"ann {hash} read\", \"bob {hash} read\"]", 2, 1);
+        await using RespTestClient first = await cluster.ConnectAsync(),
+            second = await cluster.ConnectAsync(),
+            third = await cluster.ConnectAsync(),
+            fourth = await cluster.ConnectAsync(),
+            fifth = await cluster.ConnectAsync(),
+            other = await cluster.ConnectAsync();
+        var number = 0;
+        foreach (var each in new[] { first, second, third, fourth })
+            Assert.Equal("+OK", await FollowAsync(each, "ann", 64));
+        Assert.StartsWith("-ERR This user may follow 0 more", await FollowAsync(fifth, "ann", 1), StringComparison.Ordinal);
+        Assert.Equal("+OK", await FollowAsync(other, "bob", 64));
+        Assert.Equal("+OK", await first.AskAsync("CLIENT", "TRACKING", "OFF"));
+        using var patience = new CancellationTokenSource(TimeSpan.FromSeconds(30));
+        while (await FollowAsync(fifth, "ann", 1) != "+OK")
+            await Task.Delay(100, patience.Token);
+
+        async Task<string> FollowAsync(RespTestClient client, string user, int count)
+        {
+            await client.AskAsync("HELLO", "3", "AUTH", user, "sesame");
+            var prefixes = Enumerable.Range(0, count).SelectMany(_ => new[] { "PREFIX", $"{number++}:" });
+            return await client.AskAsync(["CLIENT", "TRACKING", "ON", "BCAST", .. prefixes]);
+        }
+    }
+
+    [Fact]
     public async Task FIRECLOUD_WATCH_tells_keys_with_their_values()
     {
         await using var cluster = await RespCluster.StartAsync();

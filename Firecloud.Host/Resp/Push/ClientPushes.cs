@@ -42,6 +42,9 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
     /// <inheritdoc/>
     public bool HasLeft { get; private set; }
 
+    /// <inheritdoc/>
+    public string User => connection.Session.User?.Name ?? "";
+
     /// <summary>Channels and patterns that it has subscribed to.</summary>
     public int Subscriptions => _channels.Count + _patterns.Count;
 

@@ -1,5 +1,6 @@
 // KeyWatches.cs - watches keys for the clients of one server: one watch for each prefix, however many follow it.
 using Firecloud.Client;
+using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
@@ -8,6 +9,9 @@ internal interface IKeyFollower
 {
     /// <summary>It has gone, and follows nothing any more.</summary>
     bool HasLeft { get; }
+
+    /// <summary>The name of its user, all of whose connections have one share of the prefixes.</summary>
+    string User { get; }
 
     /// <summary>Something has changed, or may have been missed.</summary>
     /// <param name="prefix">Of the keys that are followed.</param>
@@ -29,6 +33,8 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
+    private readonly Dictionary<IKeyFollower, (Requester User, IReadOnlySet<string> Prefixes)> _taken = [];
+    private readonly UserPrefixes _shares = new(MostPrefixes);
     private readonly CancellationTokenSource _stopping = new();
 
     /// <summary>Follows keys, and no others any more. From its end on every change is told.</summary>
@@ -44,8 +50,9 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
                 return null;
             if (prefixes.Count > MostOfOne)
                 return $"ERR Keys with {prefixes.Count} different prefixes would be followed for this client; at most {MostOfOne} are.";
-            if (_byPrefix.Count + prefixes.Count(p => !_byPrefix.ContainsKey(p)) > MostPrefixes)
-                return $"ERR {MostPrefixes} different prefixes are followed at this node, which is the limit.";
+            var user = new Requester(follower.User, null, IsTrusted: false);
+            if (_shares.Take(user, prefixes, Environment.TickCount64) is { } why)
+                return $"ERR {why}";
             foreach (var prefix in prefixes)
             {
                 if (!_byPrefix.TryGetValue(prefix, out var watch))
@@ -54,6 +61,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
                 began.Add(watch.Began);
             }
             LeaveOthers(follower, prefixes);
+            _taken.Add(follower, (user, prefixes));
         }
         try
         {
@@ -75,8 +83,12 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
 
     private void LeaveOthers(IKeyFollower follower, IReadOnlySet<string> prefixes)
     {
-        foreach (var (prefix, watch) in _byPrefix.ToArray())
+        if (!_taken.Remove(follower, out var before))
+            return;
+        _shares.Give(before.User, before.Prefixes, Environment.TickCount64);
+        foreach (var prefix in before.Prefixes)
         {
+            var watch = _byPrefix[prefix];
             if (prefixes.Contains(prefix) || watch.Remove(follower))
                 continue;
             watch.Stop();

@@ -1,0 +1,93 @@
+using System.Net;
+using System.Net.Http.Headers;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Web;
+using Firecloud.Tests.Cluster;
+using Xunit;
+
+namespace Firecloud.Tests.Web;
+
+[Trait("Needs", "nodes")]
+public sealed class WebWatchTests : IAsyncLifetime, IDisposable
+{
+    private readonly HttpClient _browser = new();
+    private readonly List<HttpResponseMessage> _open = [];
+    private TestCluster _cluster = null!;
+    private WebServer _server = null!;
+
+    public async Task InitializeAsync()
+    {
+        var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
+        _cluster = await TestCluster.StartAsync(
+            [1],
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
+        );
+        _server = await WebServer.StartAsync(_cluster.System(0), _cluster.Node(0));
+        _browser.BaseAddress = new Uri($"http://{_server.Address}");
+        _browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+    }
+
+    public async Task DisposeAsync()
+    {
+        await _server.DisposeAsync();
+        await _cluster.DisposeAsync();
+    }
+
+    public void Dispose()
+    {
+        _open.ForEach(r => r.Dispose());
+        _browser.Dispose();
+    }
+
+    [Fact]
+    public async Task A_user_is_told_of_its_own_keys_and_of_their_changes()
+    {
+        await PutAsync("hidden", "0");
+        await PutAsync("app:a", "1");
+        using var events = new StreamReader(await (await WatchAsync("bob")).Content.ReadAsStreamAsync());
+        Assert.Contains("set data: {\"key\":\"app:a\",\"value\":\"1\"", await NextAsync(events), StringComparison.Ordinal);
+        Assert.Contains("event: current", await NextAsync(events), StringComparison.Ordinal);
+        await PutAsync("hidden", "2");
+        await PutAsync("app:b", "3");
+        Assert.Contains("set data: {\"key\":\"app:b\",\"value\":\"3\"", await NextAsync(events), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task One_user_gets_half_of_the_watches()
+    {
+        for (var i = 0; i < 32; i++)
+            Assert.Equal(HttpStatusCode.OK, (await WatchAsync("bob", "?changes")).StatusCode);
+        Assert.Equal(HttpStatusCode.ServiceUnavailable, (await WatchAsync("bob")).StatusCode);
+        Assert.Equal(HttpStatusCode.OK, (await WatchAsync("ann")).StatusCode);
+    }
+
+    // The lines of one event, with blanks between them.
+    private static async Task<string> NextAsync(StreamReader events)
+    {
+        var lines = new List<string>();
+        while (await events.ReadLineAsync().WaitAsync(TimeSpan.FromSeconds(30)) is { Length: > 0 } line)
+            lines.Add(line);
+        return string.Join(' ', lines);
+    }
+
+    private async Task<HttpResponseMessage> WatchAsync(string user, string query = "")
+    {
+        LogIn(user);
+        _open.Add(await _browser.GetAsync($"/api/v1/watch{query}", HttpCompletionOption.ResponseHeadersRead));
+        return _open[^1];
+    }
+
+    private async Task PutAsync(string key, string value)
+    {
+        LogIn("ann");
+        using var content = new StringContent(value);
+        Assert.Equal(HttpStatusCode.OK, (await _browser.PutAsync($"/api/v1/keys/{key}", content)).StatusCode);
+    }
+
+    private void LogIn(string user) =>
+        _browser.DefaultRequestHeaders.Authorization = new AuthenticationHeaderValue(
+            "Basic",
+            Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:sesame"))
+        );
+}
