@@ -36,6 +36,7 @@ public sealed class NodeSettings
             MaxValue = Limits.Value,
             MaxBatches = reader.Int("coordinator.max-batches", 1, 1000),
             HedgeAfterMs = reader.Milliseconds("coordinator.hedge-after", 0, 10_000),
+            ReclaimAfterGets = reader.Int("coordinator.reclaim-after-gets", 0, 1_000_000),
             Memory = reader.MemoryBytes("coordinator.memory", 256 << 20),
         };
         TickMs = reader.Milliseconds("coordinator.tick-interval", 5, 1000);

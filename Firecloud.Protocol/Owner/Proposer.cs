@@ -176,7 +176,7 @@ internal sealed class Proposer
 
     /// <summary>A get that this node answers without a ballot.</summary>
     public static bool MayRead(Request request, ShardOwner owner) =>
-        request.Operation.IsGet && !owner.Holds && (request.Mode & (RequestMode.AsOwner | RequestMode.MustOwn)) == 0;
+        request.Operation.IsGet && !owner.AnswersGets && (request.Mode & (RequestMode.AsOwner | RequestMode.MustOwn)) == 0;
 
     /// <summary>This node's owner of a shard, whether it holds it or not.</summary>
     public ShardOwner Owner(int shard) => _shards[shard] ??= new ShardOwner(Context, shard);
@@ -280,6 +280,7 @@ internal sealed class Proposer
             {
                 Outbox.ToMember[member].Add(new ReplicaItem(ReplicaAsk.Repair, 0, round.Shard, default, round.Key, newest));
             }
+            owner.OnRead(newest.Version, round.HasWithheld);
         }
         else
         {

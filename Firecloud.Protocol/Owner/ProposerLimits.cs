@@ -32,6 +32,9 @@ public sealed record ProposerLimits(
     /// </summary>
     public int HedgeAfterMs { get; init; }
 
+    /// <summary>Gets of a shard, answered by Reads, after which its last owner takes it back. 0 is never.</summary>
+    public int ReclaimAfterGets { get; init; }
+
     /// <summary>
     /// Batches of writes, and as many of questions, of which nothing is decided; what comes on top waits, and goes together.
     /// </summary>

@@ -43,6 +43,12 @@ internal sealed class Reach(Configuration configuration, int self)
     public bool IsMine(ShardOwner owner) => owner.Holds || configuration.Preferred(owner.Shard, Responsive) == self;
 
     /// <summary>
+    /// For all it knows this node was the shard's last owner, and it would be the next; and a ballot can be promised.
+    /// </summary>
+    public bool MayReclaim(ShardOwner owner) =>
+        !owner.HighestSeen.IsNone && owner.HighestSeen.Node == self && IsMine(owner) && HasQuorum && Full == 0;
+
+    /// <summary>
     /// A more preferred member in reach holds the shard, or will, where no ballot is known: no duel with it (section 5).
     /// </summary>
     /// <param name="owner">This node's owner of the shard.</param>

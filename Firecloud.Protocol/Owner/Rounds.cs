@@ -96,6 +96,9 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
     /// <summary>A Read's request.</summary>
     public Job Reader { get; init; }
 
+    /// <summary>A member told the version only, as the value is large.</summary>
+    public bool HasWithheld { get; private set; }
+
     public override ReplicaItem Item =>
         new(ballot.IsNone ? ReplicaAsk.Read : ReplicaAsk.Lookup, Number, Shard, ballot, Key, null);
 
@@ -103,6 +106,7 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
     {
         Tally.Add(member, lives);
         _answers[member] = (answer.Stored, answer.Dropped);
+        HasWithheld |= answer.Stored.Withheld;
     }
 
     /// <summary>

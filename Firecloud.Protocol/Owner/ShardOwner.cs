@@ -12,6 +12,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private readonly Overtaken _overtaken = new();
     private readonly ShardBallot _ballot = new(context);
     private long? _confirmedMs; // when a quorum had promised the ballot held: nothing older is chosen any more
+    private int _reads; // in a row that speak for taking the shard back
+    private ConfirmRound? _reclaim; // of the ballot held, where gets made it be taken
 
     public int Shard { get; } = shard;
 
@@ -22,6 +24,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     public Ballot Ballot => _ballot.Held;
 
     public bool Holds => _ballot.Holds;
+
+    /// <summary>Gets run here. Until a ballot that gets have caused is promised they are Reads, which wait for no sync.</summary>
+    public bool AnswersGets => Holds && _reclaim is not { Done: false };
 
     /// <summary>The newest version known to be chosen.</summary>
     public EntryVersion NewestChosen { get; private set; }
@@ -201,7 +206,25 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         if (!_ballot.Take())
             return;
         Invariant.That(_keys.Count == 0);
-        _confirmedMs = null;
+        (_confirmedMs, _reads, _reclaim) = (null, 0, null);
+    }
+
+    /// <summary>
+    /// A get was answered by a Read. A shard that nobody writes would stay without an owner after a restart or a pause, and
+    /// every get of it would read two stores (section 5).
+    /// </summary>
+    /// <param name="version">What was read.</param>
+    /// <param name="isLarge">Its value was read at home; a Lookup would bring it from every member that is asked.</param>
+    public void OnRead(EntryVersion version, bool isLarge)
+    {
+        if (Holds || context.Limits.ReclaimAfterGets == 0)
+            return;
+        Saw(version.Ballot); // its owner's announcement may not have come
+        _reads = isLarge || !context.Reach.MayReclaim(this) ? 0 : _reads + 1;
+        if (_reads < context.Limits.ReclaimAfterGets)
+            return;
+        TakeBallot();
+        _reclaim = context.Rounds.Confirm(this);
     }
 
     private void Run(Job job)

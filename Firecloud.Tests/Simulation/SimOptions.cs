@@ -242,6 +242,15 @@ internal sealed record SimOptions
     }
 
     /// <summary>
+    /// The same world, where in two of three gets take a shard back; drawn apart, so that the others stay as they are.
+    /// </summary>
+    public SimOptions WithReclaims(ulong seed) =>
+        this with
+        {
+            Proposer = Proposer with { ReclaimAfterGets = (int)((seed >> 9) % 3) },
+        };
+
+    /// <summary>
     /// The same world, with little memory for recoveries in half of them; drawn apart, so that the others stay as they are.
     /// </summary>
     public SimOptions WithLittleMemory(ulong seed) =>

@@ -58,7 +58,8 @@ internal sealed partial class Simulation
                     .WithSuspicions(seed)
                     .WithLargeValues(seed)
                     .WithLittleMemory(seed)
-                    .WithHedges(seed),
+                    .WithHedges(seed)
+                    .WithReclaims(seed),
                 seed
             );
         Rules = rules ?? Rules.Protocol;
