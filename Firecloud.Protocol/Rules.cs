@@ -254,6 +254,12 @@ internal class Rules
     public virtual long ClockFor(Record record, long wallMs, long knownForMs) =>
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
 
+    /// <summary>
+    /// An undecided lease of an earlier ballot counts from the time at which this owner adopts it, also after cache eviction
+    /// (adoptedlease). A deposed owner may have written it long after the takeover.
+    /// </summary>
+    public virtual bool TracksAdoptedLeases => true;
+
     /// <summary>When a replica reports a value as expired, the owner looks at its own clock too (believedreport).</summary>
     public virtual bool IsOverAsReported(Record record, long wallMs) => IsOver(record, wallMs);
 

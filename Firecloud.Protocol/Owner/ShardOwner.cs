@@ -12,6 +12,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private readonly Overtaken _overtaken = new();
     private readonly ShardBallot _ballot = new(context);
     private long? _confirmedMs; // when a quorum had promised the ballot held: nothing older is chosen any more
+    private long _adoptedMs; // when this owner last adopted an undecided lease of an earlier ballot
     private int _reads; // in a row that speak for taking the shard back
     private ConfirmRound? _reclaim; // of the ballot held, where gets made it be taken
 
@@ -266,12 +267,12 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var (votes, rules) = (context.Configuration.Votes, context.Rules);
         state.Latest = newest.Held ? newest : rules.Absent(round.Dropped(votes, rules));
-        state.KnownSinceMs =
-            newest.Modified.Ballot == Ballot ? context.Leases.After(newest.Modified.Sequence, context.NowMs) : context.NowMs;
-        if (context.Rules.LookupDecides(round, context.Configuration.Votes, newest.Version))
+        var isDecided = rules.LookupDecides(round, votes, newest.Version);
+        if (!isDecided && newest.LeaseMs > 0 && newest.Version.Ballot != Ballot && rules.TracksAdoptedLeases)
+            _adoptedMs = context.NowMs;
+        state.KnownSinceMs = WrittenByMs(newest, isDecided);
+        if (isDecided)
         {
-            if (newest.Modified.Ballot != Ballot)
-                state.KnownSinceMs = _confirmedMs!.Value;
             state.ChosenUpTo = newest.Version;
             NoteChosen(newest.Version);
         }
@@ -280,6 +281,20 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             // Unfinished business of an earlier owner: nobody may see it before a quorum holds it under this ballot.
             Rewrite(state, newest);
         }
+    }
+
+    // Returns a time at which the value certainly existed. Its lease counts from that time (protocol.md section 11).
+    private long WrittenByMs(Record record, bool isDecided)
+    {
+        if (record.Modified.Ballot == Ballot)
+            return context.Leases.After(record.Modified.Sequence, context.NowMs);
+        // A member of the quorum that promised this ballot accepted a decided record before it promised.
+        if (record.Version.Ballot != Ballot)
+            return isDecided ? _confirmedMs!.Value : context.NowMs;
+        // This owner rewrote the value of an earlier owner and then evicted it. The time of the rewrite alone would be a safe
+        // bound, but every further rewrite would restart the lease.
+        var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
+        return Math.Min(inheritedMs, context.Leases.After(record.Version.Sequence, context.NowMs));
     }
 
     private void RunKnown(KeyState state, Job job, bool confirmed = false)

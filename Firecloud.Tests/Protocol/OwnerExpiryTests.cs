@@ -292,6 +292,50 @@ public class OwnerExpiryTests
         }
     }
 
+    // The lease is written by a deposed owner 9 s after the takeover, and the new owner finds it on one replica only.
+    [Theory, InlineData(1), InlineData(1000)]
+    public void Adopted_lease_lasts_its_full_duration_after_cache_eviction(int cachedKeys)
+    {
+        var replicas = new Replicas();
+        var old = new OwnerBench(replicas, self: 3).Own();
+        old.Run(1, Operation.Get);
+        var next = new OwnerBench(replicas, self: 0, OwnerBench.Limits with { MaxCachedKeys = cachedKeys }).Own(old.Ballot);
+        old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
+        next.Submit(2, Operation.Get, new Key("other"));
+        next.Deliver(0, 1);
+        next.LoseMail();
+        next.Proposer.OnTick(9000);
+        old.Submit(3, Take("A"));
+        old.Deliver(3);
+        next.Submit(Make.Request(3, Take("A"), old.Ballot, attempt: 2));
+        next.Deliver(3, 0);
+        next.Settle();
+        Assert.Equal(Outcome.Applied, next.ReplyTo(3)!.Outcome);
+
+        var number = 10ul;
+        Assert.Equal(Outcome.NotMatched, TakeAfterEviction(10_000));
+        Assert.Equal(Outcome.NotMatched, TakeAfterEviction(18_999));
+        Assert.Equal(Outcome.Applied, TakeAfterEviction(19_000));
+
+        static Operation Take(string holder) =>
+            LockOperations.Take(Make.Bytes(holder)) with
+            {
+                ExpiresAt = 10_000,
+                ExpiresFromNow = true,
+            };
+
+        Outcome TakeAfterEviction(long nowMs)
+        {
+            for (var i = 0; i < 20; i++)
+            {
+                next.Submit(number++, Make.Put("v"), new Key($"x{i % 4}"));
+                next.Settle();
+            }
+            next.Proposer.OnTick(nowMs);
+            return next.Run(number++, Take("B")).Outcome;
+        }
+    }
+
     [Fact]
     public void A_lease_that_the_next_owner_counts_anew_is_reported_once()
     {
