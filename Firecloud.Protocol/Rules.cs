@@ -294,6 +294,21 @@ internal class Rules
     /// </summary>
     public virtual bool MayGoOn(Votes votes, uint followed) => IsQuorum(votes, followed);
 
+    /// <summary>
+    /// A member that has lost log entries since the watchers started does not count until the next gap (coveredhole). Following
+    /// the other members is no substitute, because each of them can accept the same write later, during a hole of its own.
+    /// </summary>
+    /// <param name="isHarmless">All lost entries are older than the start of every watcher.</param>
+    /// <param name="votes">The votes of the members.</param>
+    /// <param name="counting">The members that counted before this hole. Bit i is member i.</param>
+    public virtual bool CountsAfterHole(bool isHarmless, Votes votes, uint counting) => isHarmless;
+
+    /// <summary>
+    /// The version up to which new log entries of a key are ignored. It excludes a version for which the hub only stopped
+    /// polling, because that write can be chosen at any later time (latefirstwrite).
+    /// </summary>
+    public virtual EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) => chosen;
+
     /// <summary>A place in a log means nothing in the next one (oldlineage), which begins with each start.</summary>
     public virtual bool IsSameLog(ulong theirs, ulong own) => theirs == own;
 

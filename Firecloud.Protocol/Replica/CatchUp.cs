@@ -44,6 +44,9 @@ internal sealed class CatchUp(
     private long _nextMs;
     private long _begunMs;
 
+    /// <summary>Called for each record that anti-entropy or read repair stores. See <see cref="ChangeLog.Add"/>.</summary>
+    public Action<Key, EntryVersion>? Copied { get; init; }
+
     /// <summary>What to send, to other members' replicas.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
 
@@ -226,6 +229,7 @@ internal sealed class CatchUp(
             store.RaisePromised(shard, record.Version.Ballot);
         store.Replace(shard, key, own, new StoredRecord(record, Heard: true));
         Taken++;
+        Copied?.Invoke(key, record.Version);
         return true;
     }
 

@@ -1,23 +1,32 @@
-// ChangeLog.cs - the keys that one replica has lately accepted writes of, in their order. Nodes where somebody watches keys
-// follow the logs of a quorum (protocol.md section 12).
+// ChangeLog.cs - the keys for which one replica has recently stored a new version, in order. Nodes that have watchers follow
+// the logs of all members (protocol.md section 12).
 //
-// WHY       any two quorums share a member: what is chosen stands in one of these logs, whoever owns the key and whoever dies.
+// WHY       A version reaches every member by an Accept or by anti-entropy, regardless of which node owns the key or fails.
 // WATCH     an entry says nothing about what is decided. It is told once it is synced, like every answer of the replica.
 namespace Firecloud.Protocol;
+
+/// <summary>The bounds of a <see cref="ChangeLog"/>.</summary>
+/// <param name="MaxEntries">The number of entries kept while a node follows the log. The default is seconds of full load.</param>
+/// <param name="MaxPageBytes">The approximate size of one response. A response holds at least one entry.</param>
+/// <param name="LookBack">The number of entries kept while no node follows the log, and sent to a node that starts to.</param>
+internal sealed record ChangeLogLimits(
+    int MaxEntries = 64 * 1024,
+    int MaxPageBytes = 32 * 1024,
+    int LookBack = ChangeLog.LookBack
+);
 
 /// <summary>A bounded log in memory. It begins anew, under another number, with each start of the replica.</summary>
 /// <param name="random">For its number.</param>
 /// <param name="self">The replica's member index.</param>
+/// <param name="limits">The bounds of the log and of its pages.</param>
 /// <param name="rules">The protocol's, but in tests.</param>
-internal sealed class ChangeLog(Random random, int self, Rules rules)
+internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits, Rules rules)
 {
     /// <summary>
     /// So many entries are kept also while nobody follows: who begins gets them, so that it knows what is under way.
     /// </summary>
     public const int LookBack = 4096;
 
-    private const int MostFollowed = 64 * 1024; // entries: seconds under full load
-    private const int MostInAnswer = 32 * 1024; // bytes, about
     private const int EachChange = 24; // bytes of a version
     private const long AnswerAfterMs = 1500; // half of what who follows waits
     private const long FollowedForMs = 60_000;
@@ -35,12 +44,12 @@ internal sealed class ChangeLog(Random random, int self, Rules rules)
     /// <summary>Somebody waits for what is there.</summary>
     public bool HasAnswers { get; private set; }
 
-    /// <summary>A write was accepted.</summary>
+    /// <summary>Logs a version that the replica has accepted or has copied from another member.</summary>
     public void Add(Key key, EntryVersion version)
     {
         _changes.Add(new Change(key, version));
-        var most = _nowMs - _followedMs < FollowedForMs ? MostFollowed : LookBack;
-        while (_changes.Count > most)
+        var max = _nowMs - _followedMs < FollowedForMs ? limits.MaxEntries : limits.LookBack;
+        while (_changes.Count > max)
             _changes.RemoveFirst();
         HasAnswers |= _waits > 0;
     }
@@ -96,9 +105,10 @@ internal sealed class ChangeLog(Random random, int self, Rules rules)
 
     private ChangesAnswer Answer(ChangesQuestion question, uint epoch)
     {
-        var after = IsKept(question) ? question.After : Math.Max(_changes.First, _changes.Next - rules.LookBack);
+        var lookBack = Math.Min(limits.LookBack, rules.LookBack);
+        var after = IsKept(question) ? question.After : Math.Max(_changes.First, _changes.Next - lookBack);
         var changes = new List<Change>();
-        for (var (place, bytes) = (after, 0); place < _changes.Next && bytes < MostInAnswer; place++)
+        for (var (place, bytes) = (after, 0); place < _changes.Next && bytes < limits.MaxPageBytes; place++)
         {
             changes.Add(_changes[place]);
             bytes += changes[^1].Key.Length + EachChange;

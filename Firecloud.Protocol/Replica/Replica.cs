@@ -63,7 +63,7 @@ internal sealed class Replica
         (_limits, _random, _rules) = (limits, random, rules ?? Rules.Protocol);
         _tombstones = new Tombstones(store, limits.KeysPerLook);
         _expiries = new Expiries(store, limits.KeysPerLook);
-        _changes = new ChangeLog(random, self, _rules);
+        _changes = new ChangeLog(random, self, limits.ChangeLog, _rules);
         Begin(configuration);
         _member = address is null ? Place : address with { Since = Place.Since };
     }
@@ -313,7 +313,7 @@ internal sealed class Replica
     {
         _configuration = configuration;
         _changes.Forget();
-        _catchUp = new CatchUp(configuration, _self, _store, _limits.CatchUp, _rules);
+        _catchUp = new CatchUp(configuration, _self, _store, _limits.CatchUp, _rules) { Copied = _changes.Add };
         _acceptor = new Acceptor(_store, _self, configuration.Epoch)
         {
             Rules = _rules,

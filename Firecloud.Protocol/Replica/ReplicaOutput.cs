@@ -17,6 +17,9 @@ internal sealed record ReplicaLimits(int FrameSize, CatchUpLimits CatchUp)
     /// <summary>Bytes: <see cref="Recovery.MostHeld"/>.</summary>
     public long MostHeld { get; init; } = Recovery.MostHeld;
 
+    /// <summary>The size of the change log and of its pages.</summary>
+    public ChangeLogLimits ChangeLog { get; init; } = new();
+
     /// <summary>Microseconds of any clock: tells how long the replica is busy for members that recover.</summary>
     public Func<long> NowMicros { get; init; } = () => 0;
 }

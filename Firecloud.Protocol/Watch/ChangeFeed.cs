@@ -10,8 +10,11 @@ internal sealed class PendingKey(Key key)
     /// </summary>
     public EntryVersion Newest { get; set; }
 
-    /// <summary>When that one was heard of.</summary>
-    public long SinceMs { get; set; }
+    /// <summary>The time at which the latest log entry for the key arrived, from any member.</summary>
+    public long LastEntryMs { get; set; }
+
+    /// <summary>The time at which the latest read of the key started.</summary>
+    public long ReadStartedMs { get; set; }
 
     /// <summary>It waits to be read, or for the answer.</summary>
     public bool IsAsked { get; set; }
@@ -39,16 +42,10 @@ internal sealed class ChangeFeed
     public ulong Log { get; private set; }
 
     /// <summary>
-    /// Whatever this member accepts, and accepted lately, is known here: a write that a quorum with it has chosen can't be
-    /// missed.
+    /// True if the hub has lost no entry of this member since the watchers last read all their keys. Only such members count
+    /// towards the quorum that makes a watch complete.
     /// </summary>
     public bool Counts { get; set; }
-
-    /// <summary>When something of it was missed last, or when it was heard of for the first time.</summary>
-    public long HoleMs { get; set; }
-
-    /// <summary>When the log began, by the clock here.</summary>
-    public long BeganMs { get; set; }
 
     /// <summary>When the member answered last.</summary>
     public long HeardMs { get; set; } = long.MinValue / 2;

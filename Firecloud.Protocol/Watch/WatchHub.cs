@@ -2,9 +2,9 @@
 //
 // HOW       It follows the logs of all members. An entry is only a hint: the key is got, as any client gets it, and what that
 //           returns is told. So only chosen values are told, in their order for each key, whoever owns the shard.
-// COMPLETE  What is chosen was accepted by a quorum, so it stands in a log of any quorum of members that are followed without a
-//           hole. An entry is settled once its version, or a newer one, was read. Where a hole leaves less than a quorum
-//           everybody is told of a gap.
+// COMPLETE  A watcher starts by reading its keys from a quorum. A write that this read did not return is logged later by each
+//           member of that quorum, so the hub receives it from any quorum of logs that have had no hole since the read. If no
+//           such quorum remains, all watchers receive a gap and read their keys again.
 // INPUTS    questions of watchers, pieces of logs, results of gets, ticks. Each may come late, twice or never, but for results.
 // OUTPUTS   Questions to members, Gets, Answers: the driver takes them after each input.
 namespace Firecloud.Protocol;
@@ -45,9 +45,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const int WatchersPerMs = 20; // more of them wait longer
     private const long AnswerMs = 200; // that members in reach have, before somebody begins without them
     private const long SettleMs = 1000;
-    private const long YoungMs = 60_000;
-    private const long TickMs = 200; // by so much a log may be older than it says
-    private const long GoneMs = 5000;
+    private const long PollAbsentMs = 5000; // after the latest log entry of a key that has no record
     private const int MostTold = 64 * 1024;
     private const int MostMissed = 1 << 20; // bytes of keys in one answer
 
@@ -87,6 +85,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private Votes Votes => _configuration.Votes;
 
     private uint Counting => Members(f => f.Counts);
+
+    private bool HasWatchers => _channels.All.Any(c => c.IsOpen);
 
     /// <summary>The cluster has decided anew of its members.</summary>
     public void Adopt(Configuration next, long nowMs)
@@ -147,9 +147,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         var known = feed.Next - answer.After;
         if (feed.Log != answer.Log || known < 0)
         {
-            // A hole: what was accepted there meanwhile only the others can tell, if none of them has one, too.
+            feed.Counts = _rules.CountsAfterHole(!HasWatchers || CoversWatch(answer, nowMs), Votes, Counting);
             feed.Begin(answer.Log, answer.After);
-            (feed.Counts, feed.HoleMs, feed.BeganMs, known) = (false, nowMs, nowMs - answer.AgeMs, 0);
+            known = 0;
             Check(nowMs);
         }
         foreach (var change in answer.Changes.Skip((int)Math.Min(known, int.MaxValue)))
@@ -159,7 +159,6 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             feed.RestsUntilMs = nowMs + RestMs;
         if (answer.IsAll)
             feed.AnsweredNonce = Math.Max(feed.AnsweredNonce, answer.Nonce);
-        CountAgain(nowMs);
         if (_pending.Count <= limits.Pending)
             return;
         foreach (var pending in _pending.Values)
@@ -169,19 +168,10 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         BeginAnew(nowMs);
     }
 
-    // A member counts, or counts again, once others that are a quorum were followed over its hole. One that has begun since may
-    // have accepted what is undecided, and not know it any more; so it is followed for longer than that lasts.
-    private void CountAgain(long nowMs)
-    {
-        foreach (var feed in _feeds)
-        {
-            if (feed.Counts || feed.Log == 0 || feed.AnsweredNonce == 0)
-                continue;
-            var others = Members(f => f != feed && f.Counts && f.HeardMs >= feed.HoleMs);
-            var isOld = feed.BeganMs <= _beganMs + TickMs || nowMs - feed.BeganMs >= YoungMs;
-            feed.Counts = isOld && (!_channels.All.Any(c => c.IsOpen) || _rules.MayGoOn(Votes, others));
-        }
-    }
+    // The first page of a log can arrive after watchers have started. The member counts if the page reaches back to their start.
+    private bool CoversWatch(ChangesAnswer page, long nowMs) =>
+        (page.After == 0 && nowMs - page.AgeMs <= _beganMs)
+        || _firstToken?.Places.Contains(new LogPlace(page.From, page.Log, page.After)) == true;
 
     /// <summary>A key was read, or could not be.</summary>
     public void OnGot(Key key, in OperationResult result, long nowMs)
@@ -193,15 +183,17 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _refusedMs = result.Kind == ResultKind.Done ? null : _refusedMs ?? nowMs;
         if (result.Kind == ResultKind.Done)
         {
-            // Of a key that is gone for good there is no version: what is under way anywhere would be known to a quorum by then.
-            var isGone = result.Chosen.IsNone && nowMs - pending.SinceMs >= GoneMs;
+            // A key without a record has either a purged tombstone or an undecided first write. The hub stops polling both after
+            // a while. If the write is chosen later, another member logs it, and that entry makes the key pending again.
+            var isGone = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
             var isSettled = isGone || _rules.IsSettled(result.Chosen, pending.Newest);
             Tell(key, _rules.WatchTells(result, pending.Newest), isGone);
             if (isSettled)
             {
                 pending.IsSettled = true;
                 _pending.Remove(key);
-                _told[key] = _told[key] with { Chosen = isGone ? pending.Newest : result.Chosen };
+                var told = _told[key];
+                _told[key] = isGone ? told with { Abandoned = pending.Newest } : told with { Chosen = result.Chosen };
                 return;
             }
         }
@@ -242,6 +234,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         while (_getting < limits.Gets && _toGet.TryDequeue(out var pending))
         {
             _getting++;
+            pending.ReadStartedMs = nowMs;
             Gets.Add(pending.Key);
         }
         Ask(nowMs);
@@ -284,7 +277,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         {
             foreach (var (place, change) in feed.From(feed.Next - _rules.LookBack))
             {
-                if (channel.Covers(change.Key))
+                if (channel.Covers(change.Key) && change.Version > _told.GetValueOrDefault(change.Key).Abandoned)
                     Consider(feed, place, change);
             }
         }
@@ -299,19 +292,16 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private void Consider(ChangeFeed feed, long place, in Change change)
     {
-        if (ReservedKeys.Contains(change.Key) || !_channels.Has(change.Key))
+        // The counting members log every change. A restarted member would add the old changes that it copies by anti-entropy.
+        if (!feed.Counts || ReservedKeys.Contains(change.Key) || !_channels.Has(change.Key))
             return;
-        if (_told.TryGetValue(change.Key, out var told) && told.Chosen >= change.Version)
+        if (_told.TryGetValue(change.Key, out var told) && _rules.ReportedUpTo(told.Chosen, told.Abandoned) >= change.Version)
             return;
         if (!_pending.TryGetValue(change.Key, out var pending))
             _pending[change.Key] = pending = new PendingKey(change.Key);
         if (change.Version > pending.Newest)
-            (pending.Newest, pending.SinceMs, pending.IsRaised, pending.Tries) = (
-                change.Version,
-                feed.HeardMs,
-                pending.IsAsked,
-                0
-            );
+            (pending.Newest, pending.IsRaised, pending.Tries) = (change.Version, pending.IsAsked, 0);
+        pending.LastEntryMs = Math.Max(pending.LastEntryMs, feed.HeardMs);
         feed.Open(place, pending);
         if (!pending.IsAsked)
             Get(pending);
@@ -341,7 +331,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 _toldOrder.RemoveFirst();
             }
         }
-        _told[key] = new Told(told.Chosen, version, isThere);
+        _told[key] = told with { Version = version, IsThere = isThere };
         var value = result.Value?.Length <= WatchedState.MostValue ? result.Value : null;
         var state = new WatchedState(key, version, isThere, value, result.ExpiresAt);
         _channels.Tell(state);
@@ -350,7 +340,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     // Some member is not followed any more as it was.
     private void Check(long nowMs)
     {
-        if (_channels.All.Any(c => c.IsOpen) && !_rules.MayGoOn(Votes, Counting))
+        if (HasWatchers && !_rules.MayGoOn(Votes, Counting))
             BeginAnew(nowMs);
     }
 
@@ -359,7 +349,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         _beganMs = nowMs;
         foreach (var feed in _feeds)
-            feed.Counts = feed.Log != 0 && nowMs - feed.HeardMs < SilentMs;
+            feed.Counts = feed.Log != 0;
         foreach (var channel in _channels.All)
         {
             channel.BeginAnew(DrawNumber());
@@ -399,8 +389,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         foreach (var opening in channel.Openings.ToArray())
         {
-            var answered = Members(f => f.Counts && f.AnsweredNonce >= opening.Nonce);
-            if (!_rules.MayGoOn(Votes, answered))
+            var answered = Members(f => f.AnsweredNonce >= opening.Nonce && nowMs - f.HeardMs < SilentMs);
+            if (!_rules.MayGoOn(Votes, answered & Counting))
                 continue;
             // The more members a token names, the more may die before it is of no use.
             var waitedMs = nowMs - opening.SinceMs;
@@ -412,7 +402,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
                 continue;
             channel.IsOpen = true;
             channel.Openings.Remove(opening);
-            var missed = opening.Token is null ? null : Missed(channel, opening, answered);
+            var missed = opening.Token is null ? null : Missed(channel, opening, answered & Counting);
             _channels.Reply(opening.Asker, new WatchAnswer(channel.Number, channel.Next, Token(), Begins: true, missed, []));
         }
     }
@@ -481,7 +471,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     /// <summary>What was told last of a key.</summary>
     /// <param name="Chosen">Its record's version: older ones are settled.</param>
+    /// <param name="Abandoned">The newest logged version for which the hub stopped polling. It may still be chosen.</param>
     /// <param name="Version">Of the value, or of what removed it.</param>
     /// <param name="IsThere">It had a value.</param>
-    private readonly record struct Told(EntryVersion Chosen, EntryVersion Version, bool IsThere);
+    private readonly record struct Told(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool IsThere);
 }

@@ -8,12 +8,6 @@ namespace Firecloud.Tests.Protocol;
 
 public sealed class WatchHubTests
 {
-    private static readonly Configuration Four = new(
-        [.. Enumerable.Range(0, 4).Select(i => new Member($"n{i}", 1000))],
-        new Votes([2, 1, 1, 1]),
-        shards: 1
-    );
-
     private static readonly Key Key = new("k");
 
     [Fact]
@@ -50,7 +44,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void A_member_counts_again_once_the_others_were_followed_over_its_hole()
+    public void WatchHub_reports_no_gap_while_the_members_without_holes_are_a_quorum()
     {
         var bench = new HubBench(Rules.Protocol);
         var begun = bench.Begin();
@@ -115,7 +109,7 @@ public sealed class WatchHubTests
 
         static ChangesAnswer Accepted(Rules rules)
         {
-            var log = new ChangeLog(new Random(1), 0, rules);
+            var log = new ChangeLog(new Random(1), 0, new ChangeLogLimits(), rules);
             log.OnTick(0);
             log.Add(Key, Version(1));
             log.OnQuestion(new ChangesQuestion(1, 1, 0, 0, 1, false));
@@ -246,82 +240,4 @@ public sealed class WatchHubTests
     }
 
     private static EntryVersion Version(int sequence) => new(new Ballot(1, 1, 0, 1), (ulong)sequence);
-
-    /// <summary>A hub at member 3, whose members answer as a test says.</summary>
-    private sealed class HubBench
-    {
-        private readonly WatchHub _hub;
-
-        public HubBench(Rules rules, long bytes = 1 << 20)
-        {
-            _hub = new WatchHub(Four, 3, new WatchLimits(bytes), new Random(1), rules);
-            _hub.SetReachable(15);
-        }
-
-        public WatchHub Hub => _hub;
-
-        public long NowMs { get; set; } = 10_000;
-
-        public IReadOnlyList<Key> Gets
-        {
-            get
-            {
-                _hub.OnTick(NowMs);
-                _hub.Flush(NowMs);
-                var gets = _hub.Gets.ToArray();
-                _hub.Gets.Clear();
-                return gets;
-            }
-        }
-
-        /// <summary>A first watcher, once all members have answered.</summary>
-        public WatchAnswer Begin()
-        {
-            Assert.Null(Ask(new WatchQuestion([], 0, 0, null)));
-            for (var member = 0; member < 4; member++)
-                Answer(member, 10 + (ulong)member, after: 0, ageMs: 5000);
-            return Take()!;
-        }
-
-        public void Answer(int member, ulong log, long after, long ageMs, params Change[] changes) =>
-            _hub.OnChanges(new ChangesAnswer(member, 1, ulong.MaxValue, log, ageMs, after, changes, IsAll: true), NowMs);
-
-        public void Got(Key key, EntryVersion version, string value)
-        {
-            _ = Gets;
-            var result = new OperationResult(ResultKind.Done)
-            {
-                Outcome = Outcome.Applied,
-                Version = version,
-                Chosen = version,
-                Value = System.Text.Encoding.UTF8.GetBytes(value),
-            };
-            _hub.OnGot(key, result, NowMs);
-        }
-
-        public object? AskAnything(WatchQuestion question, Requester from = default)
-        {
-            _hub.OnQuestion(question, this, NowMs, from);
-            var answer = _hub.Answers.LastOrDefault().Answer;
-            _hub.Answers.Clear();
-            return answer;
-        }
-
-        public WatchAnswer? Ask(WatchQuestion question)
-        {
-            _hub.OnQuestion(question, this, NowMs);
-            return Take();
-        }
-
-        public WatchAnswer? GoOn(WatchAnswer last) => Ask(new WatchQuestion([], last.Channel, last.UpTo, last.Token));
-
-        public WatchAnswer? Take()
-        {
-            NowMs += 100;
-            _hub.Flush(NowMs);
-            var answer = (WatchAnswer?)_hub.Answers.LastOrDefault().Answer;
-            _hub.Answers.Clear();
-            return answer;
-        }
-    }
 }

@@ -1,0 +1,143 @@
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+/// <summary>A watcher receives every change or a gap, regardless of delays and log overflows (protocol.md section 12).</summary>
+public sealed class WatchCompletenessTests
+{
+    private static readonly Change FirstWrite = new(Make.Key, Make.Version(1, 7));
+    private static readonly OperationResult Absent = new(ResultKind.Done) { Outcome = Outcome.Applied };
+
+    private readonly HubBench _bench = new(Rules.Protocol);
+
+    // Complete responses prove nothing either: each member may accept the same write during its own hole.
+    [Theory]
+    [InlineData(false, 5)]
+    [InlineData(true, 5)]
+    [InlineData(true, 20_000)]
+    public void WatchHub_reports_a_gap_when_the_logs_overflow_one_after_another(bool isComplete, int intervalMs)
+    {
+        var begun = _bench.Begin();
+        var next = new long[4];
+        for (var overflowed = 0; overflowed < 4; overflowed++)
+        {
+            next[overflowed] = 100_000;
+            foreach (var member in Enumerable.Range(0, 4).Prepend(overflowed))
+            {
+                _bench.NowMs += intervalMs;
+                var log = 10 + (ulong)member;
+                var page = new ChangesAnswer(member, 1, ulong.MaxValue, log, _bench.NowMs, next[member], [], isComplete);
+                _bench.Hub.OnChanges(page, _bench.NowMs);
+            }
+        }
+        Respond(after: 100_000, 0, 1, 2, 3);
+        Assert.True(_bench.GoOn(begun) is { Begins: true, Missed: null });
+    }
+
+    // The first response of member 0 arrives after the watch has started, and then member 1 restarts.
+    [Theory]
+    [InlineData(0, 60_000, false)]
+    [InlineData(5000, 60_000, true)]
+    [InlineData(0, 10, true)]
+    public void WatchHub_counts_a_late_member_only_if_its_log_covers_the_whole_watch(long after, long ageMs, bool isGap)
+    {
+        Assert.Null(_bench.Ask(new WatchQuestion([], 0, 0, null)));
+        Respond(after: 0, 1, 2, 3);
+        var begun = _bench.Take()!;
+        _bench.Answer(0, log: 10, after, ageMs);
+        _bench.Answer(1, log: 101, after: 0, ageMs: 10);
+        Assert.Equal(isGap, _bench.GoOn(begun) is { Begins: true, Missed: null });
+    }
+
+    [Theory, InlineData(6000), InlineData(50_000)]
+    public void WatchHub_reports_a_first_write_that_is_chosen_long_after_one_member_accepted_it(int delayMs)
+    {
+        var begun = _bench.Begin();
+        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        ReadAbsentFor(delayMs);
+        _bench.Answer(0, log: 10, after: 0, ageMs: 60_000, FirstWrite);
+        _bench.Answer(2, log: 12, after: 0, ageMs: 60_000, FirstWrite);
+        AssertFirstWriteIsReported(begun);
+    }
+
+    [Fact]
+    public void WatchHub_reads_again_when_a_quorum_accepts_a_first_write_during_the_last_read()
+    {
+        var begun = _bench.Begin();
+        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        ReadAbsentFor(4000);
+        _bench.NowMs += 2000;
+        Respond(after: 0, 0, 2, 3);
+        Assert.Equal([Make.Key], _bench.Gets);
+        _bench.Answer(0, log: 10, after: 0, ageMs: 60_000, FirstWrite);
+        _bench.Hub.OnGot(Make.Key, Absent, _bench.NowMs);
+        AssertFirstWriteIsReported(begun);
+    }
+
+    [Fact]
+    public void WatchHub_reads_again_when_the_result_of_an_early_read_arrives_late()
+    {
+        var begun = _bench.Begin();
+        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        Assert.Equal([Make.Key], _bench.Gets);
+        _bench.NowMs += 6000;
+        Respond(after: 0, 0, 2, 3);
+        _bench.Hub.OnGot(Make.Key, Absent, _bench.NowMs);
+        AssertFirstWriteIsReported(begun);
+    }
+
+    [Fact]
+    public void WatchHub_stops_reading_a_key_whose_tombstone_was_purged()
+    {
+        _bench.Begin();
+        _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);
+        ReadAbsentFor(7000);
+        _bench.NowMs += 1000;
+        Assert.Empty(_bench.Gets);
+    }
+
+    // The members that accepted the write may be unreachable, or their log entries may be lost.
+    [Fact]
+    public void Replica_logs_a_record_that_it_receives_by_repair()
+    {
+        var store = new MemoryRecordStore(1, 4) { Identity = new StoreIdentity(1) { ClusterId = 1 } };
+        var configuration = Make.Configuration();
+        store.Identity = store.Identity with { Since = configuration.Members[0].Since };
+        var limits = new ReplicaLimits(48 << 10, new CatchUpLimits(1000, 10, 48 << 10));
+        var replica = new Replica(configuration, 0, store, limits, new Random(1));
+        replica.SetView(new ReplicaView(NodeState.Voting, 15, 15, 0), 0);
+        var repair = new ReplicaItem(ReplicaAsk.Repair, 0, 0, default, Make.Key, Make.Written(FirstWrite.Version, "v"));
+        replica.OnRequest(new ReplicaRequest(1, 1, 1, [repair]));
+        replica.OnChanges(new ChangesQuestion(1, 1, 0, 0, 1, true));
+        var page = Assert.Single(replica.Flush().AfterSync.Select(m => m.Message).OfType<ChangesAnswer>());
+        Assert.Equal([FirstWrite], page.Changes);
+    }
+
+    private void Respond(long after, params int[] members)
+    {
+        foreach (var member in members)
+            _bench.Answer(member, 10 + (ulong)member, after, ageMs: 60_000);
+    }
+
+    private void ReadAbsentFor(int durationMs)
+    {
+        for (var elapsedMs = 0; elapsedMs < durationMs; elapsedMs += 1000)
+        {
+            _bench.NowMs += 1000;
+            Respond(after: 0, 0, 2, 3);
+            foreach (var key in _bench.Gets)
+                _bench.Hub.OnGot(key, Absent, _bench.NowMs);
+        }
+    }
+
+    private void AssertFirstWriteIsReported(WatchAnswer begun)
+    {
+        _bench.NowMs += 1000;
+        Assert.Equal([Make.Key], _bench.Gets);
+        _bench.Got(Make.Key, FirstWrite.Version, "v");
+        var state = Assert.Single(_bench.GoOn(begun)!.States);
+        Assert.Equal((FirstWrite.Version, "v"), (state.Version, Make.Text(state.Value)));
+    }
+}
