@@ -70,6 +70,13 @@ internal sealed class FaultInjector
             case Faults.SlowNode:
                 SlowSomebody();
                 break;
+            case Faults.Stall when _world.Network.StalledUntilMs == 0:
+                // Node 0 is the master in most configurations, and therefore the owner of most shards.
+                _world.Network.Stall(_random.OneIn(4) ? node.Id : 0, _world.NowMs + _random.Next(6000, 10_000));
+                break;
+            case Faults.IsolateOwner:
+                IsolateOwner();
+                break;
             case Faults.FullDisk:
                 FillDisk(node);
                 break;
@@ -279,6 +286,18 @@ internal sealed class FaultInjector
                 other.SetView(other.View & ~(1u << place));
         }
         _world.After(200 + _random.Next(800), new SimEvent(EventKind.NoticeLinks, node.Id, node.Id, null, -1));
+    }
+
+    private void IsolateOwner()
+    {
+        var owner = _world.Nodes.MaxBy(n => n.Coordinator?.Proposer.Owner(0).Ballot ?? Ballot.None)!;
+        foreach (var from in _world.Places)
+        {
+            foreach (var to in _world.Places)
+                _world.Network.Cut(from.Id, to.Id, from == owner || to == owner);
+        }
+        foreach (var other in _world.Places.Where(p => p != owner))
+            _world.Greet(other);
     }
 
     private void SlowSomebody()

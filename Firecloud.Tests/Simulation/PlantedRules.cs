@@ -347,4 +347,21 @@ internal static class PlantedRules
     {
         public override bool ListsAfterBeginning(bool hasListed) => !hasListed;
     }
+
+    internal sealed class OtherMembersCoverHoles : Rules
+    {
+        public override bool CountsAfterHole(bool isHarmless, Votes votes, uint counting) =>
+            isHarmless || IsQuorum(votes, counting);
+    }
+
+    internal sealed class AbandonedWritesAreIgnored : Rules
+    {
+        public override EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) =>
+            EntryVersion.Max(chosen, abandoned);
+    }
+
+    internal sealed class AdoptedLeasesCountFromTakeover : Rules
+    {
+        public override bool TracksAdoptedLeases => false;
+    }
 }

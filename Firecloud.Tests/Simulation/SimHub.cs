@@ -70,5 +70,6 @@ internal sealed class SimHub(Simulation world, SimNode node, Replica replica)
 
     private void Tell(Got got) => world.Network.Send(node.Id, node.Id, got, _configuration.Epoch);
 
-    private sealed record Got(Key Key, OperationResult Result);
+    /// <summary>The result of a get, on its way through the local mailbox. Like every local message, it has no epoch.</summary>
+    public sealed record Got(Key Key, OperationResult Result);
 }

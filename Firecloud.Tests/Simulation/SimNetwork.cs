@@ -44,6 +44,8 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     private readonly long[,] _lastDue = new long[places, places];
     private readonly List<Packet> _held = [];
     private readonly Dictionary<int, ulong> _recoveries = []; // the newest that each place has announced
+    private readonly long[] _stalledUntilMs = new long[places];
+    private readonly Dictionary<(int From, Type Type), bool> _isStalled = [];
     private readonly Codec? _codec = options.ThroughCodec ? new Codec(Votes.MaxMembers, options.Shards) : null;
 
     public int SlowTo { get; set; } = -1;
@@ -60,7 +62,18 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
 
     public bool IsUpBothWays(int a, int b) => !_cut[a, b] && !_cut[b, a];
 
+    public bool IsIsolated(int place) => Enumerable.Range(0, places).All(other => other == place || _cut[place, other]);
+
     public void Cut(int from, int to, bool cut) => _cut[from, to] = cut && from != to;
+
+    /// <summary>The time at which the last stall ends.</summary>
+    public long StalledUntilMs => _stalledUntilMs.Max();
+
+    /// <summary>
+    /// Delays most types of messages from a node until the given time. Pages of its change log are never delayed, so a
+    /// watcher can receive the log entry of a write long before the other members receive its Accept.
+    /// </summary>
+    public void Stall(int from, long untilMs) => _stalledUntilMs[from] = Math.Max(_stalledUntilMs[from], untilMs);
 
     /// <summary>Delivers what was held on links that are up again.</summary>
     public void ReleaseHeld()
@@ -131,12 +144,24 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     {
         var (from, to) = (packet.From, packet.To);
         var delay = Delay(from, to);
+        if (IsStalled(packet))
+            delay += _stalledUntilMs[from] - world.NowMs;
         if (options.Fifo || IsHealthy)
         {
             var due = _lastDue[from, to] = Math.Max(_lastDue[from, to], world.NowMs + delay);
             delay = due - world.NowMs;
         }
         world.DeliverAfter(delay, packet, life);
+    }
+
+    private bool IsStalled(Packet packet)
+    {
+        if (IsHealthy || world.NowMs >= _stalledUntilMs[packet.From])
+            return false;
+        var stream = (packet.From, packet.Message.GetType());
+        if (!_isStalled.TryGetValue(stream, out var isStalled))
+            _isStalled[stream] = isStalled = packet.Message is not ChangesAnswer && !world.Random.OneIn(6);
+        return isStalled;
     }
 
     private long Delay(int from, int to)

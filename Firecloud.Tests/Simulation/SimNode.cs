@@ -200,7 +200,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
             return;
         }
         var own = Packet.IsForReplica(message) ? _replica.Epoch : Coordinator!.Epoch;
-        if (!world.Rules.SameEpoch(epoch, own) && !world.Rules.MayCross(message))
+        if (!world.Rules.SameEpoch(epoch, own) && !world.Rules.MayCross(message) && message is not SimHub.Got)
         {
             TellOrAsk(from, epoch, own);
             return;

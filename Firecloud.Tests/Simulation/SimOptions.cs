@@ -37,6 +37,12 @@ internal enum Faults
 
     /// <summary>An operator changes members or votes.</summary>
     ChangeMembers = 8192,
+
+    /// <summary>Most types of messages from one node are delayed for 6 to 10 seconds, while the other types pass.</summary>
+    Stall = 16384,
+
+    /// <summary>The latest owner of shard 0 loses all its links and does not notice it. All other links are restored.</summary>
+    IsolateOwner = 32768,
 }
 
 internal sealed record SimOptions
@@ -57,6 +63,9 @@ internal sealed record SimOptions
 
     /// <summary>How often a call is made at the same place as the one before.</summary>
     public double Loyalty { get; init; }
+
+    /// <summary>The share of calls that go to the first key. The remaining calls are spread evenly over all keys.</summary>
+    public double HotKeyShare { get; init; }
 
     /// <summary>Time a caller gives; 0 is for ever.</summary>
     public int Timeout { get; init; }
@@ -91,6 +100,9 @@ internal sealed record SimOptions
     /// <summary>Somebody watches all keys, and has to know them in the end.</summary>
     public bool Watches { get; init; }
 
+    /// <summary>The bounds of each replica's change log.</summary>
+    public ChangeLogLimits ChangeLog { get; init; } = new();
+
     /// <summary>Members may change: there are machines to spare.</summary>
     public bool Changes { get; init; }
 
@@ -120,6 +132,9 @@ internal sealed record SimOptions
 
     /// <summary>Share of calls that give a value an expiry.</summary>
     public double Expiring { get; init; }
+
+    /// <summary>The share of calls that write a lease.</summary>
+    public double Leasing { get; init; }
 
     /// <summary>
     /// Share of calls that compute a new value on what is there: decimal sums, or with <see cref="Appending"/> other bytes.
@@ -291,10 +306,10 @@ internal sealed record SimOptions
 
     // The record's own text would not show the arrays.
     public override string ToString() =>
-        $"votes={string.Join(',', Votes)} shards={Shards} keys={Keys} clients={Clients} operations={Operations}/{CallEvery} ms "
+        $"votes={string.Join(',', Votes)} shards={Shards} keys={Keys} hot={HotKeyShare} clients={Clients} operations={Operations}/{CallEvery} ms "
         + $"weights={string.Join(',', Weights)} loyalty={Loyalty} timeout={Timeout} repeats={Repeats}\n  "
         + $"delay={Delay} local={LocalDelay} loss={Loss} duplicates={Duplicates} late={Late:f3}/{LateBy} ms fifo={Fifo} "
         + $"holds={CutLinksHold} faults=[{Faults}]/{FaultEvery} ms detect={DetectAfter} sync={SyncTime} changes={Changes} recovers={Recovers} compare={CompareEvery}\n  "
-        + $"flush={FlushAfter} tick={TickEvery} announce={AnnounceEvery} codec={ThroughCodec} suspects={Suspects} largeAbove={LargeAbove} everyNode={AsksEveryNode} expiring={Expiring}/{LifeTime} ms skew={ClockSkew} updating={Updating}/{Appending} watches={Watches} healthy={HealthyMs} "
-        + $"{Proposer} {Gateway} gateways={MaxGateways} frame={FrameSize} held={MostHeld}";
+        + $"flush={FlushAfter} tick={TickEvery} announce={AnnounceEvery} codec={ThroughCodec} suspects={Suspects} largeAbove={LargeAbove} everyNode={AsksEveryNode} expiring={Expiring}/{LifeTime} ms leasing={Leasing} skew={ClockSkew} updating={Updating}/{Appending} watches={Watches} healthy={HealthyMs} "
+        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} held={MostHeld}";
 }

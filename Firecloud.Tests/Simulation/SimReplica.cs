@@ -24,6 +24,7 @@ internal sealed class SimReplica
             KeysPerLook = 100,
             MostReadElsewhere = options.LargeAbove,
             MostHeld = options.MostHeld,
+            ChangeLog = options.ChangeLog,
             NowMicros = () => _micros += 2000, // which every answer takes
         };
         _replica = new Replica(configuration, node.Place, node.Store, limits, world.Random, world.Rules);

@@ -66,7 +66,7 @@ internal sealed partial class Simulation
         Configuration = Configurations.GetOrAdd($"{string.Join(',', Options.Votes)}/{Options.Shards}", _ => Configure(Options));
         Limits = new CoordinatorLimits(Options.Gateway, Options.Proposer, Options.MaxGateways, Options.FrameSize);
         Group = new SimGroup(this, Configuration);
-        Invariants = new StateInvariants(Group.Of);
+        Invariants = new StateInvariants(Group.Of) { IsLeaseRunning = id => Workload.IsLeaseRunning(id) };
         Network = new SimNetwork(this, Options, Members + Options.Clients);
         Keys = AllKeys.AsMemory(0, Options.Keys).ToArray();
         Nodes = [.. Enumerable.Range(0, Members).Select(i => new SimNode(this, i))];
@@ -313,6 +313,9 @@ internal sealed partial class Simulation
                 break;
             case EventKind.NoticeLinks:
                 NoticeLinks(place!);
+                break;
+            case EventKind.Heal when Network.StalledUntilMs > NowMs:
+                After(Network.StalledUntilMs - NowMs, what);
                 break;
             case EventKind.Heal:
                 _healedAtMs = NowMs;

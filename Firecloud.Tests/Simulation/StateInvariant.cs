@@ -36,4 +36,7 @@ internal enum StateInvariant
 
     /// <summary>No quorum of members lacks a chosen version, after crashes and recoveries (section 7).</summary>
     NothingChosenIsLost,
+
+    /// <summary>No owner expires a lease before its duration has elapsed since the call that requested it (section 11).</summary>
+    LeasesLastTheirDuration,
 }

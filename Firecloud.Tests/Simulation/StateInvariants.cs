@@ -27,6 +27,9 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private int _broken;
     private long _output;
 
+    /// <summary>Returns true if a request asked for a lease whose duration has not elapsed since the call.</summary>
+    public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
+
     /// <summary>The first that did not hold, or null.</summary>
     public StateInvariant? Broken { get; private set; }
 
@@ -155,7 +158,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private Written Write(ShardSeen shard, KeySeen key, Record record)
     {
         if (record.Writers is [.., var last])
+        {
             _written.Add(last.Id);
+            var isExpiry = record.IsTombstone && !record.IsAsLeftBy(last);
+            if (isExpiry && IsLeaseRunning(record.Writers.LastOrDefault(w => w.Outcome == Outcome.Applied).Id))
+                Break(StateInvariant.LeasesLastTheirDuration, $"{key.Key} expires at {record.Version}");
+        }
         if (!shard.Written.TryGetValue(record.Version, out var written))
         {
             if (shard.Nobodys.Contains(record.Version))

@@ -2,6 +2,8 @@
 // matter (swarm testing, Groce et al. 2012). Half of all seeds play broad worlds, the others take turns in these.
 //
 // A swarm replaces a part of what was drawn; the rest stays as it came. Planted bugs name the swarm that suits them (Traps.cs).
+using Firecloud.Protocol;
+
 namespace Firecloud.Tests.Simulation;
 
 /// <summary>A kind of worlds.</summary>
@@ -327,6 +329,104 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
+    /// <summary>
+    /// Change logs hold a few entries and send one per page, so that they overflow whenever a watcher lags. In half of the runs
+    /// slow syncs under a steady load are the only cause, and the logs overflow one after another.
+    /// </summary>
+    public static Swarm Overflowing { get; } = new("overflowing", (drawn, r) =>
+        {
+            var faulty = Watching.Focus(drawn, r) with
+            {
+                ChangeLog = new ChangeLogLimits(MaxEntries: r.Pick(2, 4, 8), MaxPageBytes: 1, LookBack: 1),
+                Keys = 8,
+                HotKeyShare = 0.8,
+                Weights = [1, 6, 1, 1, 0, 0, 0, 1],
+                CallEvery = r.Pick(2, 10, 30),
+                CompareEvery = r.Pick(100, 1000),
+                // Otherwise tombstones are never purged, and their periodic rewrites overflow the logs forever.
+                Proposer = drawn.Proposer with
+                {
+                    MaxLingering = 100,
+                },
+            };
+            var steady = faulty with
+            {
+                ChangeLog = faulty.ChangeLog with { MaxEntries = r.Pick(16, 32) },
+                Weights = [0, 1, 0, 0, 0, 0, 0, 0],
+                Operations = 40 + r.Next(40),
+                CallEvery = 25,
+                Delay = 2,
+                SyncTime = r.Pick(100, 150),
+                Loss = 0,
+                Late = 0,
+                LateBy = 1,
+                Duplicates = 0,
+                Repeats = 0,
+                Gateway = drawn.Gateway with { AttemptMs = 400 },
+                FaultEvery = 0,
+            };
+            return r.OneIn(2) ? faulty : steady;
+        });
+
+    /// <summary>A node stalls for many seconds while a watcher follows keys that are rarely written.</summary>
+    public static Swarm Stalling { get; } =
+        new("stalling", (drawn, r) =>
+            Watching.Focus(drawn, r) with
+            {
+                Keys = r.Pick(4, 8),
+                Shards = 8,
+                Operations = 3 + r.Next(8),
+                Weights = [0, 6, 1, 1, 0, 0, 0, 1],
+                CallEvery = r.Pick(60, 200),
+                Clients = r.Pick(0, 0, 1),
+                Timeout = r.Pick(0, 20, 20),
+                Gateway = drawn.Gateway with { AttemptMs = 400 },
+                Fifo = false,
+                TickEvery = 50,
+                CompareEvery = r.Pick(1000, 20_000),
+                Faults = Faults.Stall | (r.OneIn(4) ? drawn.Faults & (Faults.Crash | Faults.Pause) : 0),
+                FaultEvery = 200,
+            }
+        );
+
+    /// <summary>A watcher follows all keys while members are replaced and votes move.</summary>
+    public static Swarm WatchingChanges { get; } =
+        new("watchchanging", (drawn, r) =>
+            Changing.Focus(drawn, r) with
+            {
+                Watches = true,
+                Expiring = 0,
+                CompareEvery = 100,
+                MaxGateways = 100,
+                ChangeLog = r.OneIn(2) ? new ChangeLogLimits() : new ChangeLogLimits(MaxEntries: 8, MaxPageBytes: 1, LookBack: 1),
+            }
+        );
+
+    /// <summary>Leases outlast takeovers, deposed owners keep writing, and owners evict every idle key.</summary>
+    public static Swarm Leasing { get; } =
+        new("leasing", (drawn, r) =>
+            Deceived.Focus(drawn, r) with
+            {
+                Keys = r.Pick(4, 8),
+                Operations = 120,
+                CallEvery = 15,
+                Loyalty = 0,
+                Weights = [1, 0, 0, 0, 0, 0, 0, 0],
+                Leasing = r.Pick(0.1, 0.2),
+                Expiring = 0,
+                Repeats = 0,
+                Timeout = 100,
+                Delay = r.Pick(2, 10),
+                LifeTime = r.Pick(400, 800),
+                LateBy = Math.Min(drawn.LateBy, 300),
+                CompareEvery = 40,
+                DetectAfter = 10,
+                Faults = Faults.IsolateOwner | Faults.Heal,
+                FaultEvery = r.Pick(150, 300),
+                Proposer = drawn.Proposer with { MaxCachedKeys = r.Pick(0, 0, 1), BlindAfterMs = 0, MaxBatches = int.MaxValue },
+            }
+        );
+
     private const Faults WhileChanging =
         Faults.CutLinks | Faults.Partition | Faults.Crash | Faults.LoseMemory | Faults.QuietCut | Faults.Pause;
 
@@ -354,6 +454,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         Changing,
         Revoting,
         Watching,
+        Overflowing,
+        Stalling,
+        WatchingChanges,
+        Leasing,
     ];
 
     /// <summary>The kind of world that a seed plays.</summary>

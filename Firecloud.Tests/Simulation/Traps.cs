@@ -68,6 +68,9 @@ internal sealed record Trap(string Name, Func<Rules> Make)
         new("earlytoken", () => new TokensNameWhatWasHeard()) { Worlds = Swarm.Watching },
         new("toldinflight", () => new WhatIsInFlightIsTold()) { Worlds = Swarm.Watching },
         new("listfirst", () => new EarlierListsAreEnough()) { Worlds = Swarm.Watching },
+        new("coveredhole", () => new OtherMembersCoverHoles()) { Worlds = Swarm.Overflowing },
+        new("latefirstwrite", () => new AbandonedWritesAreIgnored()) { Worlds = Swarm.Stalling },
+        new("adoptedlease", () => new AdoptedLeasesCountFromTakeover()) { Worlds = Swarm.Leasing },
         new("jump", () => new VotesJump()) { Worlds = Swarm.Revoting },
     ];
 

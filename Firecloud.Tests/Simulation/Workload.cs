@@ -106,6 +106,14 @@ internal sealed class Workload(Simulation world)
         _floors[place.Id] = floor;
     }
 
+    /// <inheritdoc cref="StateInvariants.IsLeaseRunning"/>
+    public bool IsLeaseRunning(RequestId request) =>
+        _asked.Exists(a =>
+            a.Operation.IsLease
+            && a.Ids.Contains(request)
+            && world.NowMs < (a.CalledAt >> SimHistory.MomentsBits) + a.Operation.ExpiresAt
+        );
+
     /// <summary>Some call under way, or null.</summary>
     public SimCall? AnyUnderWay() => _calls.Find(c => !c.IsDone);
 
@@ -161,8 +169,8 @@ internal sealed class Workload(Simulation world)
     private void Call(int place)
     {
         var options = world.Options;
-        var key = world.Keys[_random.Next(world.Keys.Length)];
-        var operation = Choose();
+        var key = world.Keys[_random.Chance(options.HotKeyShare) ? 0 : _random.Next(world.Keys.Length)];
+        var operation = Choose(place);
         var repeats = place < world.Members && _random.Chance(options.Repeats);
         var asked = new Asked(_asked.Count, place, key, operation);
         if (repeats)
@@ -230,8 +238,11 @@ internal sealed class Workload(Simulation world)
     // Every moment of the history is another one, and says the time.
     private long Now() => _time = Math.Max(_time + 1, world.NowMs << SimHistory.MomentsBits);
 
-    private Operation Choose()
+    private Operation Choose(int place)
     {
+        // The leases of an isolated owner matter most, because the next owner finds them undecided.
+        if (world.Options.Leasing > 0 && (world.Network.IsIsolated(place) || _random.Chance(world.Options.Leasing)))
+            return ChooseLease();
         if (_random.Chance(world.Options.Expiring))
             return ChooseExpiring();
         if (_random.Chance(world.Options.Updating))
@@ -253,6 +264,14 @@ internal sealed class Workload(Simulation world)
             _ => Operation.Increment(1 + _random.Next(9)),
         };
     }
+
+    private Operation ChooseLease() =>
+        (_random.OneIn(4) ? LockOperations.Take(NewValue()) : Operation.Put(NewValue())) with
+        {
+            ExpiresAt = _random.Next(world.Options.LifeTime / 2, world.Options.LifeTime),
+            ExpiresFromNow = true,
+            IsLease = true,
+        };
 
     private Operation ChooseExpiring()
     {
