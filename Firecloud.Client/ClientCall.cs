@@ -4,12 +4,24 @@ using Firecloud.Protocol;
 namespace Firecloud.Client;
 
 /// <summary>A request of this client.</summary>
+/// <remarks>
+/// Any thread may complete a call, for example when the client closes. This class alone decides whether a refusal is true: a
+/// call that is refused before it was sent is never sent, and a write that was sent is refused only if its gateway confirms
+/// that no attempt was applied. Every other refusal of a write becomes Unknown.
+/// </remarks>
 internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
 {
-    private int _isAnswered;
+    private volatile State _state;
+
+    private enum State
+    {
+        NotApplied,
+        Sent,
+        Completed,
+    }
 
     /// <summary>It has its answer; any thread.</summary>
-    public bool IsAnswered => Volatile.Read(ref _isAnswered) == 1;
+    public bool IsAnswered => _state == State.Completed;
 
     /// <summary>Of the answer, once it is there.</summary>
     public ResultKind Kind { get; private set; }
@@ -17,14 +29,28 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     /// <summary>Of a refusal.</summary>
     public RefusalReason Reason { get; private set; }
 
-    /// <summary>Takes the first answer; what comes later changes nothing.</summary>
-    public override void Complete(in OperationResult result)
+    /// <summary>Completes the call with the first result. Later results are ignored.</summary>
+    public sealed override void Complete(in OperationResult result)
     {
-        if (Interlocked.Exchange(ref _isAnswered, 1) == 1)
+        var before = Interlocked.Exchange(ref _state, State.Completed);
+        if (before == State.Completed)
             return;
-        (Kind, Reason) = (result.Kind, result.Reason);
-        Answer(result);
+        var mayBeApplied = before == State.Sent && !Operation.IsGet;
+        var reported = result.Kind == ResultKind.Refused && mayBeApplied ? Interrupted : result;
+        (Kind, Reason) = (reported.Kind, reported.Reason);
+        Answer(reported);
     }
+
+    private static OperationResult Interrupted { get; } =
+        OperationResult.Unknown(
+            "The client stopped waiting after the write was sent, for example because it was closed. "
+                + "The write may have been applied, or may yet be. Get the key before you try again."
+        );
+
+    internal sealed override bool TryMarkSent() =>
+        Interlocked.CompareExchange(ref _state, State.Sent, State.NotApplied) == State.NotApplied;
+
+    internal sealed override void MarkNotApplied() => Interlocked.CompareExchange(ref _state, State.NotApplied, State.Sent);
 
     protected abstract void Answer(in OperationResult result);
 }

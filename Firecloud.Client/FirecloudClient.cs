@@ -40,6 +40,9 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <summary>Questions and orders to single nodes.</summary>
     internal NodeCalls Nodes { get; }
 
+    /// <summary>The monotonic clock that locks use. Tests replace it.</summary>
+    internal TimeProvider Time { get; set; } = TimeProvider.System;
+
     internal SharedWatches Watches => LazyInitializer.EnsureInitialized(ref field, () => new SharedWatches(Nodes));
 
     /// <summary>
@@ -140,6 +143,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     ) => CallAsync(key, Get, Answers.ToEntry, timeout, cancellationToken);
 
     /// <summary>Reads a key, which counts as use: see <see cref="Expiry.WhenIdleFor"/>. Of others it changes nothing.</summary>
+    /// <remarks>A renewal is a write, so the result can be Unknown. It is always safe to retry.</remarks>
     /// <inheritdoc cref="GetAsync"/>
     public async ValueTask<Answer<Entry?>> GetAndRenewAsync(
         StoreKey key,
@@ -148,10 +152,13 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     )
     {
         var result = await RunAsync(key, Renew, timeout, cancellationToken).ConfigureAwait(false);
-        // It was renewed, but others have renewed it since and what it told is lost; or no disk has room for a renewal.
-        return result is { Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }
-            ? await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false)
-            : Answers.ToEntry(result);
+        // A separate read is needed if later writes have replaced the result, or if the disks are too full for a renewal.
+        if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }))
+            return Answers.ToEntry(result);
+        var read = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
+        return read is Refused<Entry?> refused && result is { Kind: ResultKind.Done, Outcome: Outcome.Applied }
+            ? new Unknown<Entry?>($"The expiration was renewed, but the value could not be read ({refused.Reason}). Try again.")
+            : read;
     }
 
     /// <summary>Sets a key.</summary>
@@ -253,7 +260,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// left; it should do nothing else. The expiry stays as it is.
     /// </summary>
     /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="change">Gets what is there, null for nothing; returns what shall be, null for nothing.</param>
+    /// <param name="change">Receives the current entry or null, and returns the new value or null to delete the key.</param>
     /// <param name="timeout">For all of it, instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
     /// <param name="cancellationToken">Gives up: the answer is then Refused, or Unknown if something was sent.</param>
     /// <returns>What the function left; null for nothing.</returns>
@@ -349,9 +356,15 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     public async ValueTask DisposeAsync()
     {
         _closed = true;
-        await _store.DisposeAsync().ConfigureAwait(false);
-        if (_store is not LocalStore)
-            RefuseRest();
+        try
+        {
+            await _store.DisposeAsync().ConfigureAwait(false);
+        }
+        finally
+        {
+            if (_store is not LocalStore)
+                AbortPendingCalls();
+        }
     }
 
     /// <summary>Begins to close the client, for who can't wait until it is: see <see cref="DisposeAsync"/>.</summary>
@@ -377,8 +390,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
             .Select(o => o.Key.Bytes is { Length: > 0 } ? NewCall(o.Key, o.Operation, Answers.AsItIs, time) : null)
             .ToArray();
         PendingRequest[] sent = [.. calls.OfType<PendingRequest>()];
-        if (_closed)
-            RefuseRest();
+        if (RefusalBeforeSending(cancellationToken) is { } refusal)
+            Array.ForEach(sent, call => call.Complete(refusal));
         else
             _store.Submit(sent);
         await using var registration = cancellationToken.Register(() => Array.ForEach(sent, _store.Cancel)).ConfigureAwait(false);
@@ -402,8 +415,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
             return new ValueTask<T>(convert(NoKey));
         var call = NewCall(key, operation, convert, time);
         var (isTold, activity) = ClientTelemetry.IsOn ? (true, ClientTelemetry.Begin(call)) : (false, null);
-        if (_closed)
-            call.Complete(ClosedBefore);
+        if (RefusalBeforeSending(cancellationToken) is { } refusal)
+            call.Complete(refusal);
         else
             _store.Submit(call);
         var answer = cancellationToken.CanBeCanceled ? CancellableAsync(call, cancellationToken) : call.Task;
@@ -423,6 +436,12 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         _underWay.TryAdd(call, true);
         return call;
     }
+
+    private OperationResult? RefusalBeforeSending(CancellationToken cancellationToken) =>
+        _closed ? ClosedBefore
+        : cancellationToken.IsCancellationRequested
+            ? OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written.")
+        : null;
 
     private static OperationResult ClosedBefore { get; } =
         OperationResult.Refused(RefusalReason.NotReady, "The client or its ActorSystem was closed. Nothing was written.");
@@ -458,13 +477,13 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     // Its ActorSystem is gone, or that of the application.
     private async Task EndAsync()
     {
-        RefuseRest();
+        AbortPendingCalls();
         if (_store is ConnectingStore)
             await _store.DisposeAsync().ConfigureAwait(false);
     }
 
-    // The actor that stopped has answered what it had taken; what is left never got to it, or its system is gone.
-    private void RefuseRest()
+    // ClientCall reports Unknown instead of this refusal for writes that were already sent.
+    private void AbortPendingCalls()
     {
         _closed = true;
         foreach (var call in _underWay.Keys)

@@ -143,6 +143,8 @@ internal sealed class Gateway
             );
             return;
         }
+        if (!pending.TryMarkSent())
+            return;
         pending.Id = pending.Repeated?.Id ?? new RequestId(_client, ++_lastNumber);
         pending.Shard = pending.Key.Shard(_configuration.Shards);
         pending.Attempt = pending.Repeated is null ? 1 : 2;
@@ -478,6 +480,8 @@ internal sealed class Gateway
     {
         if (_pending.Remove(pending.Id))
             _pendingBytes -= pending.Operation.BytesHeld;
+        if (result.Kind == ResultKind.Refused)
+            pending.MarkNotApplied();
         Answered?.Invoke(pending, result);
         pending.Complete(result);
     }

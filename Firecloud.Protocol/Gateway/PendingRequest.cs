@@ -22,7 +22,8 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     public int TimeoutMs { get; } = timeoutMs;
 
     /// <summary>
-    /// Set where others may have tried the same request before (kv739): its id and the floor noted by the first.
+    /// The ID and the original floor of a request that other gateways may have tried before (kv739). A refusal of such a
+    /// request covers only the attempts of this gateway.
     /// </summary>
     public (RequestId Id, EntryVersion Floor)? Repeated
     {
@@ -85,6 +86,13 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     internal long WaitedMs { get; set; }
 
     internal long RetryAtMs { get; set; }
+
+    /// <summary>Called by the gateway before it sends the first attempt.</summary>
+    /// <returns>False if another thread has completed the request, which then must not be sent.</returns>
+    internal virtual bool TryMarkSent() => true;
+
+    /// <summary>Called by the gateway before it refuses the request, because no attempt was or will be applied.</summary>
+    internal virtual void MarkNotApplied() { }
 
     /// <summary>Gives the answer, once. Called on the driver's thread: must not block or throw.</summary>
     /// <param name="result">The answer.</param>

@@ -1,0 +1,136 @@
+using Akka.Actor;
+using Firecloud.Client;
+using Firecloud.Protocol;
+using Firecloud.Tests.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>The client reports Refused only for operations that had no effect and never will.</summary>
+public sealed class RefusalTests : IAsyncLifetime
+{
+    private readonly ScriptedNode _node = new();
+    private readonly GatewayBench _bench = new();
+
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public Task DisposeAsync() => _node.DisposeAsync().AsTask();
+
+    [Fact]
+    public async Task Client_shutdown_reports_sent_writes_as_unknown_and_never_sends_refused_ones()
+    {
+        var sentPut = _node.Client.PutAsync("sent", "v").AsTask();
+        var sentGet = _node.Client.GetAsync("sent").AsTask();
+        var queuedPut = _node.Client.PutAsync("queued", "v").AsTask();
+        _bench.Gateway.Submit(await _node.NextAsync());
+        _bench.Gateway.Submit(await _node.NextAsync());
+        Assert.Equal(2, _bench.AllSent().Count);
+
+        await _node.System.Terminate();
+
+        Assert.IsType<Refused<EntryVersion>>(await queuedPut);
+        _bench.Gateway.Submit(await _node.NextAsync());
+        Assert.Empty(_bench.AllSent());
+        Assert.IsType<Unknown<EntryVersion>>(await sentPut);
+        Assert.IsType<Refused<Entry?>>(await sentGet);
+    }
+
+    [Fact]
+    public async Task Batch_on_a_closed_client_does_not_complete_other_calls()
+    {
+        var put = _node.Client.PutAsync("k", "v").AsTask();
+        _bench.Gateway.Submit(await _node.NextAsync());
+        await _node.Client.DisposeAsync();
+
+        Assert.IsType<Refused<Entry?>>(Assert.Single(await _node.Client.GetManyAsync(["other"])));
+
+        _bench.Done(_bench.Sent());
+        Assert.IsType<Done<EntryVersion>>(await put);
+    }
+
+    [Fact]
+    public async Task Sent_write_is_refused_only_by_its_gateway()
+    {
+        var rejected = _node.Client.PutAsync("k", "v").AsTask();
+        _bench.Gateway.Submit(await _node.NextAsync());
+        _bench.Reply(_bench.Sent(), ReplyStatus.NoRoom);
+        Assert.Equal(RefusalReason.DiskFull, Assert.IsType<Refused<EntryVersion>>(await rejected).Reason);
+
+        var inFlight = _node.Client.PutAsync("k", "v").AsTask();
+        var request = await _node.NextAsync();
+        _bench.Gateway.Submit(request);
+        request.Complete(ScriptedNode.NoQuorum);
+        Assert.IsType<Unknown<EntryVersion>>(await inFlight);
+    }
+
+    [Fact]
+    public async Task Write_with_a_cancelled_token_is_refused_and_not_sent()
+    {
+        var cancelled = new CancellationToken(canceled: true);
+        var single = _node.Client.PutAsync("k", "v", cancellationToken: cancelled).AsTask();
+        var batch = _node.Client.DeleteManyAsync(["k"], cancellationToken: cancelled);
+
+        Assert.Equal(0, _node.Waiting);
+        Assert.Equal(RefusalReason.Cancelled, Assert.IsType<Refused<EntryVersion>>(await single).Reason);
+        Assert.Equal(RefusalReason.Cancelled, Assert.IsType<Refused<bool>>(Assert.Single(await batch)).Reason);
+    }
+
+    [Fact]
+    public async Task GetAndRenew_is_not_refused_after_the_renewal_was_applied()
+    {
+        var renewing = _node.Client.GetAndRenewAsync("k").AsTask();
+        await _node.RespondAsync(ScriptedNode.Applied() with { ValueKnown = false });
+        await _node.RespondAsync(ScriptedNode.NoQuorum);
+        Assert.IsType<Unknown<Entry?>>(await renewing);
+    }
+}
+
+/// <summary>Closes a client while writes are in flight to real nodes.</summary>
+[Trait("Needs", "nodes")]
+public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixture<ClientFixture>
+{
+    private const int Callers = 64;
+
+    [Theory]
+    [InlineData("terminate the ActorSystem")]
+    [InlineData("dispose, then run a batch")]
+    [InlineData("dispose twice")]
+    public async Task Client_shutdown_never_refuses_an_applied_increment(string shutdown)
+    {
+        using var system = ActorSystem.Create("application", "akka.loglevel = OFF\nakka.stdout-loglevel = OFF");
+        var client = FirecloudClient.For(system, fixture.Cluster.NameOf(0));
+        Assert.True((await client.GetAsync("connect", TimeSpan.FromSeconds(20))).IsDone);
+        var (total, underLoad) = (0, new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously));
+        var callers = Enumerable.Range(0, Callers).Select(i => IncrementAsync($"{shutdown} {i}")).ToArray();
+        await underLoad.Task.WaitAsync(TimeSpan.FromSeconds(30));
+
+        if (shutdown == "terminate the ActorSystem")
+        {
+            await system.Terminate();
+        }
+        else
+        {
+            var disposing = client.DisposeAsync().AsTask();
+            await (shutdown == "dispose twice" ? client.DisposeAsync().AsTask() : client.GetManyAsync(["any"]));
+            await disposing;
+        }
+
+        foreach (var (key, done, last) in await Task.WhenAll(callers).WaitAsync(TimeSpan.FromSeconds(30)))
+        {
+            var stored = (await fixture.Remote.IncrementAsync(key, 0)).Result;
+            Assert.InRange(stored, done, last is Unknown<long> ? done + 1 : done);
+        }
+
+        async Task<(string Key, long Done, Answer<long> Last)> IncrementAsync(string key)
+        {
+            for (var done = 0L; ; done++)
+            {
+                var result = await client.IncrementAsync(key);
+                if (!result.IsDone)
+                    return (key, done, result);
+                if (Interlocked.Increment(ref total) == 10 * Callers)
+                    underLoad.SetResult();
+            }
+        }
+    }
+}

@@ -1,0 +1,85 @@
+using System.Threading.Channels;
+using Akka.Actor;
+using Akka.Configuration;
+using Firecloud.Client;
+using Firecloud.Hosting;
+using Firecloud.Protocol;
+using Firecloud.Tests.Protocol;
+using Microsoft.Extensions.Time.Testing;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>An embedded node whose responses the test writes by hand, and a client with a fake clock.</summary>
+internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
+{
+    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
+
+    private readonly Channel<PendingRequest> _requests = Channel.CreateUnbounded<PendingRequest>();
+
+    public ScriptedNode()
+    {
+        var config = ConfigurationFactory.ParseString("akka.loglevel = OFF\nakka.stdout-loglevel = OFF");
+        System = ActorSystem.Create("scripted", config);
+        LocalGateways.Add(System, this);
+        Client = System.Firecloud();
+        Client.Time = Time;
+    }
+
+    public static OperationResult NoQuorum { get; } = OperationResult.Refused(RefusalReason.NoQuorum, "No quorum.");
+
+    public static OperationResult Unknown { get; } = OperationResult.Unknown("No response.");
+
+    public ActorSystem System { get; }
+
+    public FirecloudClient Client { get; }
+
+    public FakeTimeProvider Time { get; } = new();
+
+    public int Waiting => _requests.Reader.Count;
+
+    public Member Address { get; } = new("127.0.0.1", 1);
+
+    public SizeLimits Limits { get; } = new(100, 1000);
+
+    public static OperationResult Applied(ulong sequence = 1) =>
+        new(ResultKind.Done)
+        {
+            Outcome = Outcome.Applied,
+            ValueKnown = true,
+            Version = Make.Version(1, sequence),
+        };
+
+    public static OperationResult NotMatched(string? current) =>
+        new(ResultKind.Done)
+        {
+            Outcome = Outcome.NotMatched,
+            ValueKnown = true,
+            Value = current is null ? null : Make.Bytes(current),
+        };
+
+    /// <summary>Waits for the next request of the client.</summary>
+    public Task<PendingRequest> NextAsync() => _requests.Reader.ReadAsync().AsTask().WaitAsync(Timeout);
+
+    /// <summary>Completes the next request after a delay on the fake clock, and returns its operation.</summary>
+    public async Task<Operation> RespondAsync(OperationResult result, double afterSeconds = 0)
+    {
+        var request = await NextAsync();
+        Time.Advance(TimeSpan.FromSeconds(afterSeconds));
+        request.Complete(result);
+        return request.Operation;
+    }
+
+    public void Submit(PendingRequest request) => _requests.Writer.TryWrite(request);
+
+    public void Submit(IReadOnlyList<PendingRequest> requests)
+    {
+        foreach (var request in requests)
+            Submit(request);
+    }
+
+    public void Cancel(PendingRequest request) { }
+
+    public void RaiseFloors(EntryVersion floor) { }
+
+    public async ValueTask DisposeAsync() => await System.Terminate();
+}
