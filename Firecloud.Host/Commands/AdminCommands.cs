@@ -61,13 +61,20 @@ internal static class AdminCommands
 
     private static async Task<int> RunAsync(string node, AdminOrder order, bool json, FirecloudClientOptions options)
     {
+        var isSent = false;
         try
         {
             await using var client = await FirecloudClient.ConnectAsync([node], options);
+            isSent = true;
             var reply = await client.Nodes.OrderAsync(node, order, TimeSpan.FromSeconds(5));
             if (!reply.Done)
                 return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
             return Printer.Answered(json, ExitCodes.Done, reply.Message, ("message", reply.Message));
+        }
+        catch (FirecloudException e) when (isSent)
+        {
+            var message = $"{e.Message} The command may have been executed; check with firecloud status.";
+            return Printer.Failure("unknown", message, json, ExitCodes.Unknown);
         }
         catch (FirecloudException e)
         {

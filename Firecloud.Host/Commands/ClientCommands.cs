@@ -219,6 +219,10 @@ internal static class ClientCommands
         {
             return Printer.Failure("refused", e.Message, parsed.GetValue(Json), ExitCodes.BadInput);
         }
+        catch (FirecloudException e) when (e.MayHaveHappened)
+        {
+            return Printer.Failure("unknown", e.Message, parsed.GetValue(Json), ExitCodes.Unknown);
+        }
         catch (FirecloudException e)
         {
             return Printer.Failure("refused", e.Message, parsed.GetValue(Json), ExitCodes.Refused);

@@ -65,7 +65,7 @@ public sealed class SecretTests : IAsyncLifetime
 
         var orders = await Command.RunAsync(Command.Host("bootstrap", "--node", _addresses[0], "--secret-file", ClientsFile));
         Assert.Contains("Orders need the members' secret", $"{orders}", StringComparison.Ordinal);
-        Assert.NotEqual(0, orders.ExitCode);
+        Assert.Equal(4, orders.ExitCode); // The command was sent and got no response, so its outcome is unknown.
         await TestSecrets.WriteAsync(Path.Combine(_folder, "other"), TestSecrets.Other);
         foreach (var arguments in new string[][] { [], ["--secret-file", Path.Combine(_folder, "other")] })
         {

@@ -56,7 +56,7 @@ internal static class ScanCommands
             Summary = "Deletes every key, one after the other, if `firecloud.resp.allow-flushall = on`.",
             Atomicity = "Each key by itself. A key that is written meanwhile may stay.",
             Differs = "Refused unless a setting allows it. At Redis it is one step.",
-            Run = call => Guard(call, FlushAsync(call)),
+            Run = FlushAsync,
         },
         new("FLUSHDB", -1, CommandFlags.Write | CommandFlags.Admin)
         {
@@ -65,7 +65,7 @@ internal static class ScanCommands
             Summary = "The same as FLUSHALL.",
             Atomicity = "Each key by itself.",
             Differs = "Refused unless a setting allows it. At Redis it is one step.",
-            Run = call => Guard(call, FlushAsync(call)),
+            Run = FlushAsync,
         },
     ];
 
@@ -207,39 +207,45 @@ internal static class ScanCommands
                 var page = await scan.ReadAsync(cursor, MaxCount, RoundsPerCall, filter, call.Server.Stopping);
                 foreach (var part in page.Keys.Chunk(DeletesAtOnce))
                 {
-                    var (done, error) = await DeleteAsync(call, part);
-                    deleted += done;
-                    if (error is { } wrong)
-                        throw new KeyScanException(wrong);
+                    var results = await DeleteAsync(call, part);
+                    deleted += results.Count(r => r.Kind == ResultKind.Done);
+                    if (FlushError(call.Spec.Name, deleted, results) is { } error)
+                        return Fail(error);
                 }
                 cursor = page.Cursor;
                 if (cursor == 0)
                     return writer => writer.Ok();
             }
         }
-        catch (KeyScanException e) when (deleted > 0)
+        catch (KeyScanException e)
         {
-            return Fail(
-                $"PARTIAL {call.Spec.Name} deleted {deleted} keys and not the others. The same again is harmless. {RespErrors.Of(call.Spec.Name, e.Result)}"
-            );
+            return Fail(FlushError(call.Spec.Name, deleted, [e.Result])!);
         }
     }
 
-    private static async Task<(int Done, OperationResult? Error)> DeleteAsync(CommandCall call, Key[] keys)
+    /// <summary>Returns the error for a flush whose last step had these results, or null if all of them are done.</summary>
+    /// <param name="command">The name of the command.</param>
+    /// <param name="deleted">The number of keys that the command has deleted so far.</param>
+    /// <param name="results">The results of the last step.</param>
+    internal static string? FlushError(string command, long deleted, OperationResult[] results)
+    {
+        var failures = Array.FindAll(results, r => r.Kind != ResultKind.Done);
+        if (failures.Length == 0)
+            return null;
+        if (Array.FindIndex(failures, r => r.Kind == ResultKind.Unknown) is >= 0 and var unknown)
+            return $"{RespErrors.Of(command, failures[unknown])} At least {deleted} keys were deleted.";
+        var error = RespErrors.Of(command, failures[^1]);
+        return deleted == 0
+            ? error
+            : $"PARTIAL {command} deleted {deleted} keys and not the others. The same again is harmless. {error}";
+    }
+
+    private static Task<OperationResult[]> DeleteAsync(CommandCall call, Key[] keys)
     {
         var node = call.Server.Node;
         var deletes = keys.Select(key => new PendingCall(key, Operation.Delete(), node.Settings.RequestTimeoutMs)).ToArray();
         node.Submit(deletes);
-        var (done, error) = (0, default(OperationResult?));
-        foreach (var delete in deletes)
-        {
-            var result = await delete.Task.WaitAsync(call.Server.Stopping);
-            if (result.Kind == ResultKind.Done)
-                done++;
-            else
-                error = result;
-        }
-        return (done, error);
+        return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(call.Server.Stopping);
     }
 
     // A user with prefixes sees its own keys only.

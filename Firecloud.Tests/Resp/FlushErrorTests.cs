@@ -1,0 +1,23 @@
+using Firecloud.Host.Resp;
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+public sealed class FlushErrorTests
+{
+    [Theory]
+    [InlineData(0, "done done", null)]
+    [InlineData(0, "refused refused", "BUSY")]
+    [InlineData(5, "done refused", "PARTIAL")]
+    [InlineData(0, "unknown refused", "UNKNOWN")]
+    [InlineData(0, "refused unknown", "UNKNOWN")]
+    [InlineData(5, "done unknown refused", "UNKNOWN")]
+    public void FlushError_is_a_refusal_only_when_no_key_can_have_been_deleted(int deleted, string kinds, string? expected)
+    {
+        var results = kinds
+            .Split(' ')
+            .Select(kind => new OperationResult(Enum.Parse<ResultKind>(kind, ignoreCase: true)) { Reason = RefusalReason.Busy });
+        Assert.Equal(expected, ScanCommands.FlushError("FLUSHALL", deleted, [.. results])?.Split(' ')[0]);
+    }
+}
