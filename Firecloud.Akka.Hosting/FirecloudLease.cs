@@ -9,7 +9,6 @@ using System.Text;
 using Akka.Actor;
 using Akka.Coordination;
 using Firecloud.Client;
-using Firecloud.Protocol;
 
 namespace Firecloud.Hosting;
 
@@ -49,15 +48,17 @@ public sealed class FirecloudLease : Lease, IDisposable
                 Volatile.Write(ref _lost, leaseLostCallback);
             if (CheckLease())
                 return true;
-            var (time, key) = (TimeProvider.System, _wanted ??= NewKey());
-            var sentAt = time.GetTimestamp();
-            var taken = await key.TakeAsync(_client, patience, CancellationToken.None).ConfigureAwait(false);
-            if (taken.Kind != ResultKind.Done)
-                throw new LeaseTimeoutException($"{Settings.LeaseName}: {taken.Message}");
-            if (taken.Outcome != Outcome.Applied)
+            var key = _wanted ??= NewKey();
+            var taken = key.Overall(await key.TakeAsync(_client, patience, CancellationToken.None).ConfigureAwait(false));
+            var held = taken switch
+            {
+                Refused<FirecloudLock?> refused => throw new LeaseTimeoutException($"{Settings.LeaseName}: {refused.Message}"),
+                Unknown<FirecloudLock?> unknown => throw new LeaseTimeoutException($"{Settings.LeaseName}: {unknown.Message}"),
+                _ => taken.Result,
+            };
+            if (held is null)
                 return false;
             _wanted = null;
-            var held = new FirecloudLock(_client, key, taken.Version, sentAt, time);
             Volatile.Write(ref _held, held);
             held.Lost.Register(() => Volatile.Read(ref _lost)?.Invoke(null));
             return true;
@@ -75,6 +76,9 @@ public sealed class FirecloudLease : Lease, IDisposable
         await _oneAtATime.WaitAsync().ConfigureAwait(false);
         try
         {
+            // The next attempt uses a new name, so that a late release cannot remove its lease.
+            _wanted?.Forget(_client);
+            _wanted = null;
             if (Interlocked.Exchange(ref _held, null) is { } held)
                 await held.DisposeAsync().ConfigureAwait(false);
             return true;

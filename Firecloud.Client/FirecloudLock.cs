@@ -62,7 +62,7 @@ public sealed class FirecloudLock : IAsyncDisposable
         (_client, _key, _time, Token, Lost) = (client, key, time, version.ToToken(), _lost.Token);
         _end = time.CreateTimer(_ => WaitForEnd(), null, Timeout.InfiniteTimeSpan, Timeout.InfiniteTimeSpan);
         HoldSince(sentAt);
-        _renewing = RenewAsync();
+        _renewing = RenewAsync(sentAt);
         if (key.IsWatched)
             _ = WatchAsync();
     }
@@ -135,16 +135,21 @@ public sealed class FirecloudLock : IAsyncDisposable
         _client.Watches.LockPlaces.Release();
     }
 
-    private async Task RenewAsync()
+    // The lease runs from the time a request was sent, so the next renewal is scheduled from that time too.
+    private async Task RenewAsync(long sentAt)
     {
-        var pause = _key.RenewEvery;
+        var interval = _key.RenewEvery;
         while (true)
         {
-            await Task.Delay(pause, _time, _given.Token).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            var pause = interval - _time.GetElapsedTime(sentAt);
+            await Task.Delay(pause > TimeSpan.Zero ? pause : TimeSpan.Zero, _time, _given.Token)
+                .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
             if (!IsHeld)
                 return;
-            var sentAt = _time.GetTimestamp();
+            sentAt = _time.GetTimestamp();
             var renewed = await _key.RenewAsync(_client, null, _given.Token).ConfigureAwait(false);
+            if (!IsHeld)
+                return; // A late response must not revive a lock that was already reported as not held.
             if (renewed is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
             {
                 HoldSince(sentAt);
@@ -155,7 +160,7 @@ public sealed class FirecloudLock : IAsyncDisposable
                 Lose();
                 return;
             }
-            pause = renewed.Kind == ResultKind.Done ? _key.RenewEvery : _key.RenewEvery / 5;
+            interval = renewed.Kind == ResultKind.Done ? _key.RenewEvery : _key.RenewEvery / 5;
         }
     }
 }

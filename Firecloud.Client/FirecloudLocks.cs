@@ -49,9 +49,10 @@ public static class FirecloudLocks
     /// <param name="client">The client.</param>
     /// <param name="name">The lock's key. Use it for nothing else.</param>
     /// <param name="options">How long it lasts, and how long to wait.</param>
-    /// <param name="cancellationToken">Stops waiting: the answer is then Refused.</param>
+    /// <param name="cancellationToken">Stops waiting. The result is Unknown if an attempt may have taken the lock.</param>
     /// <returns>
-    /// Null where somebody else has it. After Unknown it may be taken for a moment, in nobody's name.
+    /// The lock, with at least half of its lease left, or null if it has another holder. After Unknown the caller does not hold
+    /// the lock, but other callers may have to wait until the client has released it or the lease has ended.
     /// </returns>
     public static async Task<Answer<FirecloudLock?>> TryLockAsync(
         this FirecloudClient client,
@@ -61,18 +62,17 @@ public static class FirecloudLocks
     )
     {
         options ??= new LockOptions();
-        var (clock, time, key) = (Stopwatch.StartNew(), TimeProvider.System, LockKey.New(name, options));
+        var (clock, key) = (Stopwatch.StartNew(), LockKey.New(name, options));
         for (var pauseMs = 10; ; pauseMs = Math.Min(2 * pauseMs, MostPauseMs))
         {
-            var sentAt = time.GetTimestamp();
             var taken = await key.TakeAsync(client, null, cancellationToken).ConfigureAwait(false);
-            if (taken is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
-                return new Done<FirecloudLock?>(new FirecloudLock(client, key, taken.Version, sentAt, time));
+            if (taken is Done<FirecloudLock?>({ }))
+                return taken;
             var isOver = options.Wait != Timeout.InfiniteTimeSpan && clock.Elapsed >= options.Wait;
             if (isOver || cancellationToken.IsCancellationRequested || !(MayPass(taken) && client.IsOpen))
             {
                 key.Forget(client);
-                return Answers.Of(taken, _ => default(FirecloudLock));
+                return key.Overall(taken);
             }
             await Task.Delay(Random.Shared.Next(pauseMs / 2, pauseMs + 1), cancellationToken)
                 .ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
@@ -80,9 +80,9 @@ public static class FirecloudLocks
     }
 
     // Somebody else has it, or nobody can tell now: both may be over in a moment.
-    private static bool MayPass(in OperationResult result) =>
-        result.Kind != ResultKind.Refused
-        || result.Reason
+    private static bool MayPass(Answer<FirecloudLock?> result) =>
+        result is not Refused<FirecloudLock?> refused
+        || refused.Reason
             is RefusalReason.NoQuorum
                 or RefusalReason.Busy
                 or RefusalReason.TimedOut

@@ -28,18 +28,50 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
             IsWatched = options.Watch,
         };
 
-    /// <summary>Takes the lock if nobody has it. What nobody can know is settled by a renewal, now or the next time.</summary>
-    public async Task<OperationResult> TakeAsync(FirecloudClient client, TimeSpan? timeout, CancellationToken cancellationToken)
+    /// <summary>
+    /// Tries once to take the lock. A renewal confirms an attempt whose outcome is unknown or whose response was late, so that a
+    /// returned lock always has enough time left for its next renewal.
+    /// </summary>
+    /// <returns>Done with null if the lock has another holder.</returns>
+    public async Task<Answer<FirecloudLock?>> TakeAsync(
+        FirecloudClient client,
+        TimeSpan? timeout,
+        CancellationToken cancellationToken
+    )
     {
-        var taken = await client
+        var sentAt = client.Time.GetTimestamp();
+        var result = await client
             .RunAsync(key, Lasting(LockOperations.Take(holder)), timeout, cancellationToken)
             .ConfigureAwait(false);
-        var isTaken = taken is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
-        _isDoubtful |= taken.Kind == ResultKind.Unknown;
-        return _isDoubtful && !isTaken && !cancellationToken.IsCancellationRequested
-            ? await RenewAsync(client, timeout, cancellationToken).ConfigureAwait(false)
-            : taken;
+        _isDoubtful |= result.Kind == ResultKind.Unknown || IsGranted();
+        if (_isDoubtful && !IsUsable() && !cancellationToken.IsCancellationRequested)
+        {
+            sentAt = client.Time.GetTimestamp();
+            result = await RenewAsync(client, timeout, cancellationToken).ConfigureAwait(false);
+        }
+        if (IsUsable())
+            return new Done<FirecloudLock?>(new FirecloudLock(client, this, result.Version, sentAt, client.Time));
+        if (IsGranted())
+        {
+            return new Unknown<FirecloudLock?>(
+                $"The lock was granted after {client.Time.GetElapsedTime(sentAt).TotalMilliseconds:0} ms, which is at least "
+                    + $"half of its lease of {Lease.TotalMilliseconds:0} ms. Try again, or use a longer lease."
+            );
+        }
+        // Without another holder, an earlier attempt may have the lock, or may still take it.
+        var hasOtherHolder = result.Value is { } value && !value.AsSpan().SequenceEqual(holder);
+        return _isDoubtful && result.Kind == ResultKind.Done && !hasOtherHolder
+            ? Unconfirmed("it is not confirmed")
+            : Answers.Of(result, _ => default(FirecloudLock));
+
+        bool IsGranted() => result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
+
+        bool IsUsable() => IsGranted() && client.Time.GetElapsedTime(sentAt) < Lease / 2;
     }
+
+    /// <summary>Converts the result of the last attempt into the result of all attempts.</summary>
+    public Answer<FirecloudLock?> Overall(Answer<FirecloudLock?> last) =>
+        _isDoubtful && last is Refused<FirecloudLock?> refused ? Unconfirmed($"the last one failed ({refused.Reason})") : last;
 
     /// <summary>Lets it last as long again, if this attempt has it.</summary>
     public Task<OperationResult> RenewAsync(FirecloudClient client, TimeSpan? timeout, CancellationToken cancellationToken) =>
@@ -71,6 +103,9 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                 return;
         }
     }
+
+    private static Unknown<FirecloudLock?> Unconfirmed(string reason) =>
+        new($"An earlier attempt may have taken the lock, but {reason}. The caller does not hold the lock; try again.");
 
     private Operation Lasting(Operation operation) =>
         operation with

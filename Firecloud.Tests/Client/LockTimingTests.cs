@@ -1,0 +1,139 @@
+using Akka.Actor;
+using Akka.Coordination;
+using Firecloud.Client;
+using Firecloud.Extensions;
+using Firecloud.Hosting;
+using Xunit;
+using static Firecloud.Tests.Client.ScriptedNode;
+
+namespace Firecloud.Tests.Client;
+
+/// <summary>Lock holders whose responses are late or lost. The lease is 10 s on a fake clock.</summary>
+public sealed class LockTimingTests : IAsyncLifetime
+{
+    private static readonly LockOptions Once = new()
+    {
+        Lease = TimeSpan.FromSeconds(10),
+        Wait = TimeSpan.Zero,
+        Watch = false,
+    };
+
+    private readonly ScriptedNode _node = new();
+
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public Task DisposeAsync() => _node.DisposeAsync().AsTask();
+
+    [Theory]
+    [InlineData(6)]
+    [InlineData(9.5)]
+    public async Task TryLock_renews_a_late_grant_before_it_returns_the_lock(double seconds)
+    {
+        var locking = _node.Client.TryLockAsync("k", Once);
+        await _node.RespondAsync(Applied(), seconds);
+        var renewal = await _node.NextAsync();
+        Assert.False(locking.IsCompleted);
+        renewal.Complete(Applied(2));
+
+        var held = (await locking).Result!;
+        Assert.Equal(Applied(2).Version.ToToken(), held.Token);
+        _node.Time.Advance(TimeSpan.FromSeconds(8.9));
+        Assert.True(held.IsHeld);
+        _node.Time.Advance(TimeSpan.FromSeconds(0.2));
+        Assert.False(held.IsHeld);
+    }
+
+    [Fact]
+    public async Task TryLock_returns_null_when_a_late_grant_has_passed_to_another_holder()
+    {
+        var locking = _node.Client.TryLockAsync("k", Once);
+        await _node.RespondAsync(Applied(), 11);
+        await _node.RespondAsync(NotMatched("another holder"));
+        Assert.Null((await locking).Result);
+    }
+
+    [Fact]
+    public async Task TryLock_releases_the_lock_and_returns_unknown_when_the_renewal_is_late_too()
+    {
+        var locking = _node.Client.TryLockAsync("k", Once);
+        await _node.RespondAsync(Applied(), 9.5);
+        await _node.RespondAsync(Applied(2), 9.5);
+        Assert.IsType<Unknown<FirecloudLock?>>(await locking);
+        Assert.True((await _node.NextAsync()).Operation.Removes);
+    }
+
+    [Fact]
+    public async Task TryLock_counts_the_lease_from_the_renewal_that_confirmed_an_unknown_attempt()
+    {
+        var locking = _node.Client.TryLockAsync("k", Once);
+        await _node.RespondAsync(Unknown, 9.5);
+        await _node.RespondAsync(Applied());
+        Assert.True((await locking).Result!.IsHeld);
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task TryLock_returns_unknown_while_an_unknown_attempt_may_still_take_the_lock(bool isRenewalRefused)
+    {
+        var locking = _node.Client.TryLockAsync("k", Once);
+        await _node.RespondAsync(Unknown);
+        await _node.RespondAsync(isRenewalRefused ? NoQuorum : NotMatched(null));
+        Assert.IsType<Unknown<FirecloudLock?>>(await locking);
+    }
+
+    [Fact]
+    public async Task Lock_schedules_renewals_from_the_previous_request_and_not_from_its_response()
+    {
+        var locking = _node.Client.TryLockAsync("k", Once);
+        await _node.RespondAsync(Applied(), 4);
+        var held = (await locking).Result!;
+        for (var i = 0; i < 5; i++)
+            await _node.RespondAsync(Applied(), 4);
+        await _node.NextAsync();
+        Assert.True(held.IsHeld);
+    }
+
+    [Fact]
+    public async Task LockProvider_does_not_return_a_handle_for_an_expired_grant()
+    {
+        var acquiring = new FirecloudLockProvider(_node.Client, Once).CreateLock("k").TryAcquireAsync().AsTask();
+        await _node.RespondAsync(Applied(), 11);
+        await _node.RespondAsync(NotMatched("another holder"));
+        Assert.Null(await acquiring);
+    }
+
+    [Fact]
+    public async Task AkkaLease_does_not_report_an_expired_grant_as_acquired()
+    {
+        using var lease = NewLease();
+        var acquiring = lease.Acquire();
+        await _node.RespondAsync(Applied(), 11);
+        await _node.RespondAsync(NotMatched("another holder"));
+        Assert.False(await acquiring);
+    }
+
+    [Fact]
+    public async Task AkkaLease_release_removes_an_unconfirmed_grant_and_the_next_attempt_uses_a_new_name()
+    {
+        using var lease = NewLease();
+        var acquiring = lease.Acquire();
+        var first = await _node.RespondAsync(Unknown);
+        await _node.RespondAsync(NoQuorum);
+        await Assert.ThrowsAsync<LeaseTimeoutException>(() => acquiring);
+
+        Assert.True(await lease.Release());
+        Assert.True((await _node.RespondAsync(Unknown)).Removes);
+
+        acquiring = lease.Acquire();
+        Assert.NotEqual(first.Value, (await _node.RespondAsync(Applied())).Value);
+        Assert.True(await acquiring);
+    }
+
+    private FirecloudLease NewLease()
+    {
+        var times = new TimeoutSettings(TimeSpan.FromSeconds(1), TimeSpan.FromSeconds(10), TimeSpan.FromSeconds(5));
+        var settings = new LeaseSettings("test", "owner", times, Akka.Configuration.Config.Empty);
+        return new FirecloudLease(settings, (ExtendedActorSystem)_node.System);
+    }
+}
