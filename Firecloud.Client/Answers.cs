@@ -44,7 +44,11 @@ internal static class Answers
 
     public static Replaced ReplacedOf(OperationResult result) =>
         // Not "null : …": that null would become an empty value, by way of the conversion from an array.
-        new(result.Value is null ? default(ReadOnlyMemory<byte>?) : result.Value, result.ValueKnown, result.Version);
+        new(
+            result.Value is null ? default(ReadOnlyMemory<byte>?) : new ReadOnlyMemory<byte>(result.Value),
+            result.ValueKnown,
+            result.Version
+        );
 
     public static Swap SwapOf(OperationResult result) =>
         result.Outcome == Outcome.Applied

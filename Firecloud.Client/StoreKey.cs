@@ -47,10 +47,28 @@ public readonly record struct StoreValue(byte[] Bytes)
     public static implicit operator StoreValue(string text) => new(Encoding.UTF8.GetBytes(text));
 
     /// <summary>From bytes.</summary>
-    public static implicit operator StoreValue(byte[] bytes) => new(bytes);
+    /// <exception cref="ArgumentNullException">The array is null.</exception>
+    public static implicit operator StoreValue(byte[] bytes)
+    {
+        ArgumentNullException.ThrowIfNull(bytes);
+        return new StoreValue(bytes);
+    }
 
     /// <summary>From bytes.</summary>
     public static implicit operator StoreValue(ReadOnlyMemory<byte> bytes) => new(bytes.ToArray());
+
+    /// <summary>Converts text to an optional value. Null stays null, which means "no value".</summary>
+    public static implicit operator StoreValue?(string? text) => text is null ? default(StoreValue?) : FromString(text);
+
+    /// <summary>Converts bytes to an optional value. Null stays null, which means "no value".</summary>
+    public static implicit operator StoreValue?(byte[]? bytes) => bytes is null ? default(StoreValue?) : new StoreValue(bytes);
+
+    /// <summary>Converts bytes to an optional value.</summary>
+    /// <exception cref="ArgumentException">
+    /// The memory is the default value. C# compiles the null in <c>condition ? null : memory</c> to that value, so it could mean
+    /// either "no value" or "an empty value".
+    /// </exception>
+    public static implicit operator StoreValue?(ReadOnlyMemory<byte> bytes) => FromUnambiguous(bytes);
 
     /// <summary>From what is written.</summary>
     /// <param name="write">Writes the value, as serializers do.</param>
@@ -69,4 +87,13 @@ public readonly record struct StoreValue(byte[] Bytes)
 
     /// <summary>From bytes.</summary>
     public static StoreValue FromReadOnlyMemory(ReadOnlyMemory<byte> bytes) => bytes;
+
+    private static StoreValue FromUnambiguous(ReadOnlyMemory<byte> bytes) =>
+        bytes.Equals(ReadOnlyMemory<byte>.Empty)
+            ? throw new ArgumentException(
+                "A default ReadOnlyMemory<byte> is ambiguous here, because C# compiles 'condition ? null : memory' to it. "
+                    + "Use default(StoreValue?) for no value, or an empty array for an empty value.",
+                nameof(bytes)
+            )
+            : new StoreValue(bytes.ToArray());
 }

@@ -41,7 +41,9 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         var end = options.AbsoluteExpirationRelativeToNow is { } life ? now + life : options.AbsoluteExpiration;
         if (end <= now)
             throw new ArgumentOutOfRangeException(nameof(options), end, "The entry would have expired already.");
-        var (slides, head) = (options.SlidingExpiration is not null && end is not null, 1);
+        // A sliding expiration has no effect if the absolute expiration comes first.
+        var sliding = end - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
+        var (slides, head) = (sliding is not null && end is not null, 1);
         var bytes = new byte[(slides ? EndSize : 0) + 1 + value.Length];
         if (slides)
         {
@@ -51,7 +53,7 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         }
         value.CopyTo(bytes.AsSpan(head));
         var expires =
-            options.SlidingExpiration is { } idle ? Expiry.WhenIdleFor(end is { } last && last - now < idle ? last - now : idle)
+            sliding is { } idle ? Expiry.WhenIdleFor(idle)
             : options.AbsoluteExpirationRelativeToNow is { } relative ? Expiry.After(relative)
             : end is { } at ? Expiry.At(at)
             : Expiry.Never;
@@ -91,12 +93,17 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         token.ThrowIfCancellationRequested();
         if (got.Result is not { } entry)
             return null;
-        return entry.Value.Span switch
+        var headerSize = entry.Value.Span switch
         {
-            [Plain, ..] => entry.Value[1..],
-            [HasEnd, ..] when entry.Value.Length > EndSize => IsOver(entry.Value.Span[1..]) ? null : entry.Value[(1 + EndSize)..],
+            [Plain, ..] => 1,
+            [HasEnd, ..] when entry.Value.Length > EndSize => 1 + EndSize,
             _ => throw new InvalidDataException($"{prefix}{key} was not written by this cache."),
         };
+        if (headerSize == 1 || !IsOver(entry.Value.Span[1..]))
+            return entry.Value[headerSize..];
+        // Each read renews the record, so it would stay for as long as it is polled. If this delete fails, the next read retries.
+        _ = await client.CompareAndSetAsync(prefix + key, entry.Version, null, cancellationToken: token).ConfigureAwait(false);
+        return null;
     }
 
     private static bool IsOver(ReadOnlySpan<byte> end) =>

@@ -54,6 +54,48 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
+    public async Task Update_deletes_the_key_when_a_conditional_expression_returns_null()
+    {
+        Func<Entry?, StoreValue?>[] deletes =
+        [
+            old => old is null ? new byte[1] : null,
+            old => old is null ? "text" : null,
+            old => old is null ? StoreValue.FromString("text") : default(StoreValue?),
+        ];
+        foreach (var delete in deletes)
+        {
+            await _client.PutAsync("null result", "v");
+            Assert.Null((await _client.UpdateAsync("null result", delete)).Result);
+            Assert.Null((await _client.GetAsync("null result")).Result);
+        }
+    }
+
+    [Fact]
+    public async Task Update_rejects_default_memory_because_it_may_be_a_converted_null()
+    {
+        await _client.PutAsync("default memory", "v");
+        await Assert.ThrowsAsync<ArgumentException>(() =>
+            _client.UpdateAsync("default memory", _ => default(ReadOnlyMemory<byte>)).AsTask()
+        );
+        Assert.Equal("v", (await _client.GetAsync("default memory")).Result!.Text);
+        Assert.Equal("", (await _client.UpdateAsync("default memory", old => old!.Value[..0])).Result!.Text);
+        Assert.True((await _client.PutAsync("default memory", ReadOnlyMemory<byte>.Empty)).IsDone);
+        var absent = (await _client.PutReturningOldAsync("lifted memory", "v")).Result.Old;
+        Assert.True((await _client.CompareAndSetAsync("lifted memory", "v", absent)).Result.Swapped);
+        Assert.Null((await _client.GetAsync("lifted memory")).Result);
+    }
+
+    [Fact]
+    public async Task Null_array_means_absent_in_CompareAndSet_and_is_rejected_by_Put()
+    {
+        var (none, hour) = (default(byte[])!, Expiry.After(TimeSpan.FromHours(1)));
+        Assert.True((await _client.CompareAndSetAsync("null array", none, "v", hour)).Result.Swapped);
+        Assert.True((await _client.CompareAndSetAsync("null array", "v", none, hour)).Result.Swapped);
+        await Assert.ThrowsAsync<ArgumentNullException>(() => _client.PutAsync("null array", none).AsTask());
+        Assert.Null((await _client.GetAsync("null array")).Result);
+    }
+
+    [Fact]
     public async Task Many_keys_have_an_answer_each_in_their_order()
     {
         var entries = Enumerable

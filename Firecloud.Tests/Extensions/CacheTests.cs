@@ -1,5 +1,6 @@
 // CacheTests.cs - what IDistributedCache promises, and HybridCache over it.
 using System.Buffers;
+using System.Buffers.Binary;
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Tests.Client;
@@ -29,10 +30,11 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     private readonly IBufferDistributedCache _cache;
     private readonly string _key = Guid.NewGuid().ToString();
     private readonly string _node;
+    private readonly FirecloudClient _client;
 
     public CacheTests(ClientFixture fixture)
     {
-        _node = fixture.Cluster.NameOf(0);
+        (_node, _client) = (fixture.Cluster.NameOf(0), fixture.Remote);
         _services = new ServiceCollection()
             .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.NameOf(0)))
             .AddFirecloudCache()
@@ -102,6 +104,41 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
                 new DistributedCacheEntryOptions { AbsoluteExpiration = DateTimeOffset.UtcNow.AddDays(-1) }
             )
         );
+    }
+
+    [Fact]
+    public async Task Sliding_entry_is_a_miss_on_every_read_path_after_its_absolute_expiration()
+    {
+        Func<string, Task<bool>>[] reads =
+        [
+            async key => await _cache.GetAsync(key) is not null,
+            key => _cache.TryGetAsync(key, new ArrayBufferWriter<byte>()).AsTask(),
+            key => Task.Run(() => _cache.Get(key) is not null),
+            key => Task.Run(() => _cache.TryGet(key, new ArrayBufferWriter<byte>())),
+            async key =>
+            {
+                await _cache.RefreshAsync(key);
+                return (await _client.GetAsync($"cache:{key}")).Result is not null;
+            },
+        ];
+        var options = new DistributedCacheEntryOptions
+        {
+            SlidingExpiration = TimeSpan.FromHours(1),
+            AbsoluteExpirationRelativeToNow = TimeSpan.FromHours(2),
+        };
+        foreach (var isHit in reads)
+        {
+            await _cache.SetAsync(_key, [7], options);
+            Assert.True(await isHit(_key));
+
+            // Moves the absolute expiration into the past, while the sliding expiration still keeps the record.
+            var record = (await _client.GetAsync($"cache:{_key}")).Result!.Value.ToArray();
+            BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(1), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - 1);
+            await _client.PutAsync($"cache:{_key}", record, Expiry.WhenIdleFor(TimeSpan.FromHours(1)));
+
+            Assert.False(await isHit(_key));
+            Assert.Null((await _client.GetAsync($"cache:{_key}")).Result);
+        }
     }
 
     [Fact]

@@ -1,0 +1,88 @@
+using Mono.Cecil;
+using Mono.Cecil.Cil;
+using Xunit;
+
+namespace Firecloud.Tests;
+
+/// <summary>
+/// C# converts a null array to an empty Memory, ReadOnlyMemory or ArraySegment without a warning, even when the target type is
+/// nullable. These tests find such conversions in the compiled code.
+/// </summary>
+public sealed class NullableMemoryTests
+{
+    private static readonly string[] MemoryTypes = ["Memory`1", "ReadOnlyMemory`1", "ArraySegment`1"];
+
+    [Fact]
+    public void Compiled_code_never_converts_null_to_empty_memory()
+    {
+        var files = Directory.GetFiles(
+            AppContext.BaseDirectory,
+            "firecloud*.dll",
+            new EnumerationOptions { MatchCasing = MatchCasing.CaseInsensitive }
+        );
+        Assert.Contains(files, file => Path.GetFileName(file) == "Firecloud.Extensions.dll");
+        var found = files.SelectMany(file => Conversions(file, type => type.Name != nameof(Examples))).ToList();
+        Assert.True(
+            found.Count == 0,
+            "These methods may turn null into empty memory. Check for null in a separate statement and call the constructor:\n"
+                + string.Join('\n', found)
+        );
+    }
+
+    [Fact]
+    public void Scan_finds_each_form_of_the_conversion()
+    {
+        var found = Conversions(typeof(Examples).Assembly.Location, type => type.Name == nameof(Examples));
+        Assert.Equal(
+            [nameof(Examples.Conditional), nameof(Examples.Switch), nameof(Examples.NullArray), nameof(Examples.Coalesce)],
+            found.Select(name => name.Split('.')[^1])
+        );
+    }
+
+    private static List<string> Conversions(string file, Func<TypeDefinition, bool> includes)
+    {
+        using var module = ModuleDefinition.ReadModule(file);
+        return
+        [
+            .. module
+                .GetTypes()
+                .Where(includes)
+                .SelectMany(type => type.Methods)
+                .Where(method => method.HasBody && method.Body.Instructions.Any(MayLoseNull))
+                .Select(method => $"{method.DeclaringType.FullName}.{method.Name}"),
+        ];
+    }
+
+    // Matches a converted null literal, and a converted array whose result is wrapped in Nullable<T>.
+    private static bool MayLoseNull(Instruction instruction) =>
+        instruction.OpCode == OpCodes.Ldnull
+            ? ConvertsArray(Following(instruction))
+            : ConvertsArray(instruction)
+                && Following(instruction).Operand is MethodReference { Name: ".ctor", DeclaringType.Name: "Nullable`1" };
+
+    private static bool ConvertsArray(Instruction instruction) =>
+        instruction.Operand is MethodReference { Name: "op_Implicit", Parameters: [{ ParameterType.IsArray: true }] } method
+        && MemoryTypes.Contains(method.DeclaringType.Name);
+
+    private static Instruction Following(Instruction instruction) =>
+        instruction.Next is { OpCode.FlowControl: FlowControl.Branch, Operand: Instruction target } ? target : instruction.Next;
+
+    private static class Examples
+    {
+        public static ReadOnlyMemory<byte>? Conditional(bool isAbsent, ReadOnlyMemory<byte> value) => isAbsent ? null : value;
+
+        public static Memory<byte>? Switch(int kind, Memory<byte> value) =>
+            kind switch
+            {
+                0 => null,
+                _ => value,
+            };
+
+        public static ArraySegment<byte>? NullArray(byte[]? value) => value!;
+
+        public static ReadOnlyMemory<byte>? Coalesce(byte[]? first, byte[]? second) => first ?? second;
+
+        public static ReadOnlyMemory<byte>? Correct(byte[]? value) =>
+            value is null ? default(ReadOnlyMemory<byte>?) : new ReadOnlyMemory<byte>(value);
+    }
+}
