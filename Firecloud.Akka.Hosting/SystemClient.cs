@@ -2,6 +2,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Protocol;
+using Firecloud.Transport;
 
 namespace Firecloud.Hosting;
 
@@ -12,10 +13,15 @@ public sealed class SystemClient : IExtension
 {
     internal const string Section = "akka.firecloud";
 
+    private static readonly Config Defaults = ConfigurationFactory.ParseString(
+        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off }}"
+    );
+
     private SystemClient(ActorSystem system)
     {
-        var config = system.Settings.Config.GetConfig(Section) ?? Config.Empty;
-        var nodes = config.GetStringList("nodes", []);
+        SettingTypes.Check(system.Settings.Config, Defaults);
+        var config = system.Settings.Config.WithFallback(Defaults).GetConfig(Section);
+        var nodes = SettingTypes.Strings(config, "nodes");
         if (nodes.Count == 0 && LocalGateways.Find(system) is null)
         {
             throw new ConfigurationException(
@@ -26,7 +32,12 @@ public sealed class SystemClient : IExtension
         var options = new FirecloudClientOptions
         {
             Secret = secret.Length == 0 ? null : secret,
-            AllowInsecure = config.GetBoolean("allow-insecure", false),
+            AllowInsecure = config.GetString("allow-insecure") switch
+            {
+                "on" or "true" or "yes" => true,
+                "off" or "false" or "no" => false,
+                _ => throw SettingTypes.Mismatch($"{Section}.allow-insecure", config.GetValue("allow-insecure"), "on or off"),
+            },
         };
         Client = FirecloudClient.For(system, options, [.. nodes]);
     }

@@ -1,4 +1,5 @@
 using Firecloud.Client;
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 
@@ -30,6 +31,21 @@ public sealed partial class FirecloudOptions
                 Log = logger is null ? null : (text, cause) => Failed(logger, cause, text),
             }
         );
+
+    /// <summary>Rejects a single value in place of a list and vice versa, which the configuration binder may ignore.</summary>
+    /// <exception cref="InvalidOperationException">A setting has the wrong type.</exception>
+    internal static void CheckTypes(IConfigurationSection section)
+    {
+        var nodes = section.GetSection(nameof(Nodes));
+        if (nodes.Value is { Length: > 0 } value)
+            throw new InvalidOperationException($"{nodes.Path} = {value}: expected a list, for example [\"host:8808\"].");
+        string[] scalars = [nameof(Secret), nameof(AllowInsecure), nameof(OperationTimeout)];
+        foreach (var setting in scalars.Select(section.GetSection).Concat(nodes.GetChildren()))
+        {
+            if (setting.GetChildren().Any())
+                throw new InvalidOperationException($"{setting.Path} is a list or a section: expected a single value.");
+        }
+    }
 
     [LoggerMessage(1, LogLevel.Error, "{Text}")]
     private static partial void Failed(ILogger logger, Exception? cause, string text);

@@ -135,7 +135,9 @@ public static class FirecloudServices
     {
         var options = services.AddOptions<FirecloudOptions>(name).ValidateOnStart();
         if (configure is null)
-            options.BindConfiguration(section);
+            options
+                .Configure<IConfiguration>((_, all) => FirecloudOptions.CheckTypes(all.GetSection(section)))
+                .BindConfiguration(section);
         else
             options.Configure(configure);
         services.AddSingleton<IValidateOptions<FirecloudOptions>, FirecloudOptions.Validator>();

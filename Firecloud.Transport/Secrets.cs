@@ -44,10 +44,23 @@ internal static class Secrets
         return seen.Count < 12 ? "repeats itself" : null;
     }
 
-    internal static KeyRing? Read(Config section)
+    /// <summary>Reads the secrets of a section whose types have been checked. Returns null if there are none.</summary>
+    /// <param name="section">The transport's section.</param>
+    /// <param name="acceptsDerived">True if clients may use the secrets that are derived from the members' secrets.</param>
+    internal static KeyRing? Read(Config section, bool acceptsDerived)
     {
         var members = List(section, "secrets");
         var clients = Clients(section);
+        if (acceptsDerived && clients.Count > 0)
+        {
+            // The settings exclude each other so that removing an entry from client-secrets can never admit anyone.
+            throw new ConfigurationException(
+                $"{UdpSettings.Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
+                    + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."
+            );
+        }
+        if (acceptsDerived)
+            clients = [.. members.Select(secret => (KeyRing.Unnamed, KeyRing.ClientSecret(secret)))];
         if (members.Count > 0)
             return new KeyRing(members, clients);
         return clients.Count == 0
@@ -83,20 +96,7 @@ internal static class Secrets
 
     private static List<string> List(Config section, string key)
     {
-        IList<string> entries;
-        try
-        {
-            entries = section.GetStringList(key) ?? [];
-            if (section.GetValue(key) is { } value && value.IsObject())
-                throw new FormatException();
-        }
-        catch (Exception e) when (e is not ConfigurationException)
-        {
-            // Without the cause, which may quote the value.
-            throw new ConfigurationException(
-                $"{UdpSettings.Section}.{key} must be a list of texts, for example [\"file:/etc/firecloud/secret\"]."
-            );
-        }
+        var entries = SettingTypes.Strings(section, key);
         var secrets = entries.SelectMany((entry, i) => Expand($"{UdpSettings.Section}.{key}[{i}]", entry)).ToList();
         return Few(secrets, $"{UdpSettings.Section}.{key}", KeyRing.MaxSecrets);
     }
@@ -105,18 +105,13 @@ internal static class Secrets
     {
         const string Key = "client-secrets";
         var secrets = new List<(string, string)>();
-        // An empty list calls itself no array.
-        var value = section.GetValue(Key);
-        if (value is not null && (value.IsObject() || value.IsString()))
-            throw NoClients();
-        IList<HoconValue> entries = value?.GetArray() ?? [];
+        var entries = SettingTypes.Items(SettingTypes.Find(section, Key));
         for (var i = 0; i < entries.Count; i++)
         {
             var at = $"{UdpSettings.Section}.{Key}[{i}]";
-            var (name, from) =
-                entries[i].IsObject() ? Named(at, entries[i].GetObject())
-                : entries[i].IsString() ? (KeyRing.Unnamed, entries[i].GetString().Trim('"'))
-                : throw NoClients();
+            var (name, from) = entries[i].IsObject()
+                ? Named(at, entries[i].GetObject())
+                : (KeyRing.Unnamed, entries[i].GetString().Trim('"'));
             secrets.AddRange(Expand(at, from).Select(secret => (name, secret)));
         }
         foreach (var client in secrets.GroupBy(c => c.Item1))
@@ -147,18 +142,12 @@ internal static class Secrets
         return (name, from);
 
         string Text(string key) =>
-            entry.GetKey(key) is { } value && value.IsString()
-                ? value.GetString().Trim()
+            entry.GetKey(key)?.GetString() is { } text
+                ? text.Trim()
                 : throw new ConfigurationException(
-                    $"{at}.{key} is missing; a client is {{ name = \"billing\", secret = \"file:PATH\" }}."
+                    $"{at}.{key} is missing or is not a string; write a client as {{ name = \"billing\", secret = \"file:PATH\" }}."
                 );
     }
-
-    private static ConfigurationException NoClients() =>
-        new(
-            $"{UdpSettings.Section}.client-secrets must be a list; each entry a text, for example "
-                + "\"file:/etc/firecloud/clients\", or { name = \"billing\", secret = \"file:/etc/firecloud/billing\" }."
-        );
 
     private static List<T> Few<T>(List<T> secrets, string name, int most) =>
         secrets.Count <= most

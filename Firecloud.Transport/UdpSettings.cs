@@ -19,6 +19,7 @@ internal sealed class UdpSettings
     private IReadOnlyList<string> _members = [];
 
     public const string Section = "akka.remote.firecloud-udp";
+    private static readonly Config Defaults = UdpTransport.DefaultConfig().GetConfig(Section);
     private readonly Config _config;
 
     /// <summary>Reads the section.</summary>
@@ -26,6 +27,7 @@ internal sealed class UdpSettings
     /// <exception cref="ConfigurationException">A key is missing, malformed or out of its range.</exception>
     public UdpSettings(Config config)
     {
+        SettingTypes.Check(config, Defaults, Section);
         _config = config;
         Hostname = Text("hostname");
         if (Hostname.Length is 0 or > 253)
@@ -61,7 +63,7 @@ internal sealed class UdpSettings
         SendBufferBytes = (int)Bytes("send-buffer", 64 * 1024, 1 << 30);
         DatagramsPerCall = (int)Whole("datagrams-per-call", 1, SendBatch.Most);
         FaultSeed = (int)Whole("fault-seed", 0, int.MaxValue);
-        Members = [.. config.GetStringList("members").Select(CheckedPeer)];
+        Members = [.. Strings("members").Select(CheckedPeer)];
         if (Members.Count > ProbePayload.MaxMembers)
         {
             throw Bad("members", $"{Members.Count} entries", $"at most {ProbePayload.MaxMembers}");
@@ -76,16 +78,22 @@ internal sealed class UdpSettings
         );
         RelayBytesPerSecond = Bytes("relay-rate", 0, 16L << 30);
         AllowInsecure = OnOff("allow-insecure");
-        Ring = Secrets.Read(config);
+        Ring = Secrets.Read(config, OnOff("derived-client-secret"));
         HandshakeVersion = (byte)Whole("handshake-version", Hello.OldestVersion, Hello.CurrentVersion);
         ClientBufferBytes = Memory("client-buffers", 1 << 20, 1L << 40, AvailableMemory.Share(256 << 20, part: 4));
         MaxClientAssociations = (int)Whole("client-max-associations", 2, 10_000);
-        ClientRights = new MessageRights(config.GetStringList("client-paths"), config.GetIntList("client-serializers"), []);
-        MemberRights = new MessageRights([], config.GetIntList("member-serializers"), config.GetStringList("member-manifests"))
+        ClientRights = new MessageRights(Strings("client-paths"), Integers("client-serializers"), []);
+        MemberRights = new MessageRights([], Integers("member-serializers"), Strings("member-manifests"))
         {
             SystemMessages = OnOff("system-messages"),
             ForeignSenders = OnOff("foreign-senders"),
         };
+        foreach (var key in (string[])["client-paths", "client-serializers"])
+        {
+            // An empty list would give clients the access of members.
+            if (Ring is { Clients.Count: > 0 } && Strings(key).Count == 0)
+                throw Bad(key, "[]", "must not be empty when client secrets are accepted; list what clients may use");
+        }
         if (IPAddress.TryParse(Hostname, out var bound))
             RequireSecretBeyond(bound);
     }
@@ -220,6 +228,16 @@ internal sealed class UdpSettings
     private string Text(string key) =>
         _config.GetString(key, null) ?? throw Bad(key, "nothing", "must be set; UdpTransport.DefaultConfig() has the defaults");
 
+    private List<string> Strings(string key) => SettingTypes.Strings(_config, key);
+
+    private IEnumerable<int> Integers(string key) =>
+        Strings(key)
+            .Select(text =>
+                int.TryParse(text, CultureInfo.InvariantCulture, out var value)
+                    ? value
+                    : throw Bad(key, text, "must be a list of whole numbers")
+            );
+
     private bool OnOff(string key) =>
         Text(key) switch
         {
@@ -246,7 +264,7 @@ internal sealed class UdpSettings
         {
             value = _config.GetByteSize(key, null);
         }
-        catch (Exception e) when (e is FormatException or OverflowException)
+        catch (Exception e) when (e is FormatException or OverflowException or ArgumentException)
         {
             value = null;
         }
@@ -270,7 +288,7 @@ internal sealed class UdpSettings
         {
             value = _config.GetTimeSpan(key, null, allowInfinite: false);
         }
-        catch (Exception e) when (e is FormatException or OverflowException)
+        catch (Exception e) when (e is FormatException or OverflowException or ArgumentException)
         {
             throw Bad(key, text, "must be a duration, for example 100 ms");
         }

@@ -1,6 +1,8 @@
 # Four nodes in containers on one machine, to develop and test against. Beside this file:
 #   echo "FIRECLOUD_SECRET=$(firecloud new-secret)" > .env
+#   echo "FIRECLOUD_PASSWORD_HASH=$(firecloud hash-password)" >> .env     # type a password of at least 8 characters
 #   docker compose up --detach
+# Log in with that password as the user "default": redis-cli -p 7379 --askpass. Library clients use the secret from `firecloud client-secret`.
 # Redis clients find the nodes at localhost:7379 to 7382, browsers the page at http://localhost:9808. Clients of the library run in
 # containers of the same network and take node-0:8808.
 x-node: &node
@@ -15,8 +17,9 @@ x-settings: &settings
   FIRECLOUD__MEMBERS: node-0:8808,node-1:8808,node-2:8808,node-3:8808
   FIRECLOUD__RESP__LISTEN: "*:7379"
   FIRECLOUD__HTTP__LISTEN: "*:9808"
-  # The ports below are open to this machine only. Whoever opens them to others sets FIRECLOUD__RESP__USERS instead.
-  FIRECLOUD__RESP__PROTECTED_MODE: "off"
+  # To run without a login, replace the next line with FIRECLOUD__ANONYMOUS_ACCESS: write and FIRECLOUD__RESP__PROTECTED_MODE: "off".
+  FIRECLOUD__RESP__USERS: default ${FIRECLOUD_PASSWORD_HASH:?add it to .env as shown at the top of this file} admin
+  AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET: "on"
   AKKA__REMOTE__FIRECLOUD_UDP__SECRETS: ${FIRECLOUD_SECRET:?write it into .env, as the first lines say}
 
 services:

@@ -1,8 +1,9 @@
 # Four nodes in Kubernetes 1.28 or newer, each with a volume of its own. First the secret, then this file:
-#   kubectl create secret generic firecloud --from-literal=members="$(firecloud new-secret)"
+#   kubectl create secret generic firecloud --from-literal=members="$(firecloud new-secret)" \
+#     --from-literal=users="admin $(firecloud hash-password) admin"     # type a password of at least 8 characters
 #   kubectl apply -f kubernetes.yaml
-# For Redis clients add users to that secret, --from-literal=users='["app HASH write"]' (firecloud hash-password prints the hash).
-# Without users the nodes answer to their own pod only.
+# Redis and HTTP clients log in as one of these users; separate several users with commas. The health probes need no login.
+# Library clients use the secret that `firecloud client-secret` derives from the members' secret.
 apiVersion: v1
 kind: Service
 metadata:
@@ -87,6 +88,7 @@ spec:
             - { name: FIRECLOUD__HTTP__LISTEN, value: "*:9808" }
             - name: AKKA__REMOTE__FIRECLOUD_UDP__SECRETS
               valueFrom: { secretKeyRef: { name: firecloud, key: members } }
+            - { name: AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET, value: "on" }
             - name: FIRECLOUD__RESP__USERS
               valueFrom: { secretKeyRef: { name: firecloud, key: users, optional: true } }
           # A node that only lacks a quorum lives: to start it again would not help.

@@ -14,6 +14,7 @@ FIRECLOUD_RESP_PORTS="${FIRECLOUD_RESP_PORTS:-7379 7380 7381 7382}"
 FIRECLOUD_HTTP_PORTS="${FIRECLOUD_HTTP_PORTS:-9808 9809 9810 9811}"
 
 # A HOCON file with further settings for all servers; empty for none.
+# With a secret, RESP and HTTP require a login: set firecloud.resp.users in this file, or opt out with firecloud.anonymous-access.
 FIRECLOUD_SETTINGS="${FIRECLOUD_SETTINGS:-}"
 
 # Process ids, logs, the servers' generated settings and, below data/, their records.

@@ -2,6 +2,7 @@
 // to know to send their requests. Changes of the configuration (protocol.md section 9) will be decided here. It does not make its
 // node the master: that is the member with most votes, whose replica breaks ties.
 using Akka.Actor;
+using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
@@ -85,6 +86,12 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private void OnFrame(Frame frame)
     {
         var isMessage = _node.TryDecode(frame, out var message);
+        if (isMessage && message is AdminRequest or MemberRequest && !MayAdminister(Sender))
+        {
+            var reply = new AdminReply(false, "Admin commands require the members' secret (--secret-file). Nothing was changed.");
+            Sender.Tell(_node.Encode(reply), Self);
+            return;
+        }
         if (isMessage && message is AdminRequest order)
         {
             Context
@@ -113,6 +120,15 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _node.Counters.CountBadFrame();
                 break;
         }
+    }
+
+    // A remote message without a sender appears to come from the local dead letters.
+    private bool MayAdminister(IActorRef sender)
+    {
+        if (sender.Path.Address == Self.Path.Address && !sender.Equals(Context.System.DeadLetters))
+            return true;
+        var principal = _node.Settings.Access.ForPeer(UdpTransport.PeerOf(Context.System, sender.Path.Address));
+        return AccessPolicy.Authorize(principal, AccessLevel.Admin) == AccessDecision.Allowed;
     }
 
     private void Order(MemberRequest request, Func<AdminReply, object> written)

@@ -57,9 +57,17 @@ internal sealed class ConfigReader(Config config, string path)
 
     public string Text(string key) => Read(key, () => config.GetString(key), "a text");
 
-    public IList<string> Texts(string key) => Read(key, () => config.GetStringList(key), "a list like [\"host:port\", …]");
+    public IList<string> Texts(string key) => SettingTypes.Strings(config, key);
 
-    public IReadOnlyList<int> Ints(string key) => Read(key, () => config.GetIntList(key).ToArray(), "a list like [2, 1, 1, 1]");
+    public IReadOnlyList<int> Ints(string key) =>
+        [
+            .. Texts(key)
+                .Select(text =>
+                    int.TryParse(text, CultureInfo.InvariantCulture, out var value)
+                        ? value
+                        : throw Wrong(key, text, "not a whole number; give a list like [2, 1, 1, 1].")
+                ),
+        ];
 
     /// <summary>An error that names a key and its value.</summary>
     public ConfigurationException Wrong(string key, string value, string whatToDo) => new($"{Name(key)} = {value}: {whatToDo}");

@@ -10,7 +10,7 @@ namespace Firecloud.Actors.Settings;
 /// <summary>One node's settings, read and checked once at start.</summary>
 public sealed class NodeSettings
 {
-    private NodeSettings(ConfigReader reader)
+    private NodeSettings(ConfigReader reader, bool hasSecret)
     {
         Configuration = ReadConfiguration(reader);
         var members = Configuration.Members.Count;
@@ -57,6 +57,17 @@ public sealed class NodeSettings
         };
         Resp = new RespSettings(reader.Section("resp"));
         Http = reader.Listen("http.listen");
+        AccessLevel? anonymous = reader.Text("anonymous-access") switch
+        {
+            "auto" => null,
+            "none" => AccessLevel.None,
+            "status" => AccessLevel.Status,
+            "read" => AccessLevel.Read,
+            "write" => AccessLevel.Write,
+            "admin" => AccessLevel.Admin,
+            var other => throw reader.Wrong("anonymous-access", other, "write auto, none, status, read, write or admin."),
+        };
+        Access = new AccessPolicy(anonymous, Kv739, hasSecret, Resp);
     }
 
     /// <summary>Members, votes, shards.</summary>
@@ -122,6 +133,9 @@ public sealed class NodeSettings
     /// <summary>Where the page, metrics and health are served; null: nowhere.</summary>
     public ListenAddress? Http { get; }
 
+    /// <summary>The authorization policy of all listeners.</summary>
+    internal AccessPolicy Access { get; }
+
     /// <summary>The address of this node's own UDP socket.</summary>
     public Member Address => Configuration.Members[Self];
 
@@ -133,9 +147,15 @@ public sealed class NodeSettings
     /// <exception cref="ConfigurationException">A value can't work; the message names key, value, limit and remedy.</exception>
     public static NodeSettings From(Config config)
     {
+        var transport = UdpTransport.DefaultConfig();
+        SettingTypes.Check(config, Reference);
+        SettingTypes.Check(config, transport);
         UnknownKeys.Refuse(config, Reference, "firecloud");
-        UnknownKeys.Refuse(config, UdpTransport.DefaultConfig(), UdpSettings.Section);
-        return new NodeSettings(new ConfigReader(config.WithFallback(Reference).GetConfig("firecloud"), "firecloud"));
+        UnknownKeys.Refuse(config, transport, UdpSettings.Section);
+        return new NodeSettings(
+            new ConfigReader(config.WithFallback(Reference).GetConfig("firecloud"), "firecloud"),
+            hasSecret: SettingTypes.Strings(config, $"{UdpSettings.Section}.secrets").Count > 0
+        );
     }
 
     /// <summary>Equal on nodes that fit together: members, votes, shards.</summary>

@@ -132,7 +132,7 @@ public sealed class RespSettings
     /// <summary>Without users and client certificates only this machine is served.</summary>
     public bool IsProtected { get; }
 
-    /// <summary>Who may log in; none: no password is asked.</summary>
+    /// <summary>The users who may log in over RESP and HTTP.</summary>
     public IReadOnlyList<RespUserSettings> Users { get; }
 
     /// <summary>FLUSHALL is allowed.</summary>

@@ -5,6 +5,7 @@ using Akka.Configuration.Hocon;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Host.Settings;
+using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;
 
@@ -67,7 +68,7 @@ internal static partial class ConfigCommand
             return Hidden; // a client's secret with its name
         if (value.IsString())
             return Shown(path, value.GetString());
-        return $"[{string.Join(", ", value.GetArray().Select(item => Text(path, item)))}]";
+        return $"[{string.Join(", ", SettingTypes.Items(value).Select(item => Text(path, item)))}]";
     }
 
     private static string Shown(string path, string text)

@@ -1,5 +1,7 @@
 using System.CommandLine;
+using System.Security.Cryptography;
 using Akka.Configuration;
+using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Protocol;
 using Firecloud.Transport;
@@ -40,7 +42,7 @@ internal static class InitCommand
     {
         var command = new Command(
             "init",
-            "Write the settings of a new cluster: for each machine a folder with firecloud.conf and secret, to be copied to its /etc/firecloud."
+            "Write the settings of a new cluster. Each machine gets a directory with firecloud.conf, secret and admin-password; copy it to /etc/firecloud."
         );
         command.Arguments.Add(Folder);
         command.Arguments.Add(Machines);
@@ -99,6 +101,8 @@ internal static class InitCommand
         // A master breaks ties, which an odd number of members does not have.
         var votes = members.Select((_, i) => i == 0 && members.Count % 2 == 0 ? 2 : 1);
         var areHostsEnough = members.Select(m => m.Host).Distinct().Count() == members.Count;
+        var password = RandomNumberGenerator.GetHexString(32, lowercase: true);
+        var hash = PasswordHash.Create(password);
         for (var i = 0; i < members.Count; i++)
         {
             // As it was written, so that scripts find it.
@@ -108,18 +112,23 @@ internal static class InitCommand
             );
             Directory.CreateDirectory(machine);
             File.WriteAllText(Path.Combine(machine, "secret"), secret);
+            File.WriteAllText(Path.Combine(machine, "admin-password"), password + "\n");
             File.WriteAllText(
                 Path.Combine(machine, "firecloud.conf"),
                 $$"""
                 # All settings with their defaults: firecloud config --config firecloud.conf
                 akka.remote.firecloud-udp.secrets = ["file:/etc/firecloud/secret"]
+                # Applications use the secret that `firecloud client-secret` prints. Replace this line with client-secrets to give each its own.
+                akka.remote.firecloud-udp.derived-client-secret = on
                 firecloud {
                   # This machine's place in the list, from 0. All other lines are the same on every machine.
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", votes)}}]
                   storage.folder = {{ClientSystem.Quoted(data)}}
-                  # Page, metrics and health, for this machine only. For others: users, and *:9808.
+                  # Users of HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
+                  resp.users = ["admin {{hash}} admin"]
+                  # The web page, metrics and health probes. Use *:9808 and resp.tls to serve other machines.
                   http.listen = "127.0.0.1:9808"
                 }
 

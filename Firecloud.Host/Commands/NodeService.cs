@@ -54,22 +54,11 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
             await _system.Terminate();
     }
 
-    /// <summary>
-    /// True where text datagrams are answered. They go past users, prefixes and audit: where there are any, or a secret, somebody
-    /// has to ask for them.
-    /// </summary>
-    internal static bool AnswersTexts(NodeSettings settings, Config config) =>
-        settings.Kv739
-        ?? (
-            settings.Resp is { Users.Count: 0, ClientCa.Length: 0 }
-            && config.GetStringList("akka.remote.firecloud-udp.secrets") is not { Count: > 0 }
-        );
-
     private async Task<(WebServer? Web, RespServer? Resp)> OpenAsync(ActorSystem system, FirecloudNode node, RespUsers users)
     {
         var web = settings.Http is not null ? Opened(await WebServer.StartAsync(system, node, users)) : null;
         var resp = settings.Resp.Listen is not null ? Opened(await RespServer.StartAsync(system, node, users)) : null;
-        if (AnswersTexts(settings, config))
+        if (settings.Access.TextClient is not null)
             Opened(await Kv739Server.StartAsync(system, node));
         return (web, resp);
     }
@@ -100,6 +89,15 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         {
             var scheme = settings.Resp.Certificate.Length > 0 ? "https" : "http";
             _log.LogInformation(323, "Page, metrics and health at {Scheme}://{Address}.", scheme, web.Address);
+        }
+        var isUnusable = settings.Resp.Users.Count == 0 && settings.Access.Anonymous.Level == AccessLevel.None;
+        if (isUnusable && (resp is not null || web is not null))
+        {
+            _log.LogWarning(
+                331,
+                "RESP and HTTP require a login, but no user is configured, so only health probes are served. {Remedy}",
+                AccessPolicy.Remedy
+            );
         }
     }
 }

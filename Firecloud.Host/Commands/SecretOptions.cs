@@ -66,7 +66,9 @@ internal static class SecretOptions
                 ConfigurationFactory.ParseString($"{Section}.allow-insecure = on")
             );
         }
-        var named = settings.HasPath($"{Section}.secrets") && settings.GetStringList($"{Section}.secrets").Count > 0;
+        var named = SettingTypes.Strings(settings, $"{Section}.secrets").Count > 0;
+        if (!named && parsed.GetValue(File) is null && Environment.GetEnvironmentVariable(Variable) is "")
+            throw new ConfigurationException($"{Variable} is empty. Set it to the path of the members' secret, or unset it.");
         if ((named ? parsed.GetValue(File) : FileOf(parsed)) is { } file)
         {
             yield return new SettingsLayer(
@@ -81,7 +83,7 @@ internal static class SecretOptions
     {
         var command = new Command(
             "client-secret",
-            "Print the secret for clients that belongs to the members' secret: it opens nothing but the clients' requests."
+            "Print the client secret that is derived from the members' secret. Nodes accept it only with derived-client-secret = on."
         );
         command.Options.Add(File);
         command.SetAction(parsed =>

@@ -10,6 +10,7 @@ using System.Net;
 using System.Text;
 using Akka.Actor;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol;
 using Firecloud.Transport;
 
@@ -72,7 +73,11 @@ internal sealed class Kv739Server : IAsyncDisposable
     {
         try
         {
-            var wrong = _node.Settings.Limits.Violation(new Key(request.Key), request.Value.Length);
+            var required = request.IsPut ? AccessLevel.Write : AccessLevel.Read;
+            var wrong =
+                AccessPolicy.Authorize(_node.Settings.Access.TextClient, required, request.Key) == AccessDecision.Allowed
+                    ? _node.Settings.Limits.Violation(new Key(request.Key), request.Value.Length)
+                    : "The request is not authorized.";
             var result =
                 wrong is not null ? OperationResult.Refused(RefusalReason.BadRequest, wrong)
                 : request.IsPut ? await PutAsync(request, reply.From)

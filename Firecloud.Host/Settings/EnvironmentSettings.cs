@@ -22,17 +22,18 @@ internal static partial class EnvironmentSettings
                 .OrderBy(v => v.Key.Length)
                 .ThenBy(v => v.Key, StringComparer.Ordinal)
                 // NAME__0, NAME__1 and so on are a list, as .NET has it.
-                .GroupBy(v => Number().Replace(v.Key, ""), v => v.Value)
-                .Select(v => Read(v.Key, string.Join(',', v))),
+                .GroupBy(v => Number().Replace(v.Key, ""))
+                .Select(g => Read(g.Key, string.Join(',', g.Select(v => v.Value)), isNumbered: g.Any(v => v.Key != g.Key))),
         ];
 
-    private static SettingsLayer Read(string name, string value)
+    private static SettingsLayer Read(string name, string value, bool isNumbered)
     {
         var path = name.ToLowerInvariant().Replace("__", ".", StringComparison.Ordinal).Replace('_', '-');
         try
         {
-            KnownSettings.Check(ConfigurationFactory.ParseString($"{path} = x"));
-            return new SettingsLayer(name, ConfigurationFactory.ParseString($"{path} = {Hocon(path, value)}"));
+            var config = ConfigurationFactory.ParseString($"{path} = {Hocon(path, value, isNumbered)}");
+            KnownSettings.Check(config);
+            return new SettingsLayer(name, config);
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
@@ -43,16 +44,24 @@ internal static partial class EnvironmentSettings
     }
 
     // A list is as in HOCON, or its items with commas between.
-    private static string Hocon(string path, string value)
+    private static string Hocon(string path, string value, bool isNumbered)
     {
-        if (!KnownSettings.IsList(path))
+        var isList = KnownSettings.IsList(path);
+        var items = value.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
+        // An empty variable usually comes from a failed expansion. It must not clear secrets, users or TLS files.
+        if (items.Length == 0 && (isList || path.StartsWith("firecloud.resp.tls.", StringComparison.Ordinal)))
+        {
+            throw new ConfigurationException(
+                $"{path} is empty. Set a value or unset the variable{(isList ? "; write [] for an empty list" : "")}."
+            );
+        }
+        if (!isList && !isNumbered)
             return ClientSystem.Quoted(value);
-        if (value.StartsWith('['))
+        if (value.TrimStart() is ['[' or '{', ..])
         {
             HoconText.Check(path, value);
             return value;
         }
-        var items = value.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
         return $"[{string.Join(", ", items.Select(ClientSystem.Quoted))}]";
     }
 

@@ -40,6 +40,18 @@ internal static class HoconText
                         $"{rest[..Math.Min(rest.Length, Length(rest, "}") + 1)]} is not known here: neither optional substitutions nor variables of the "
                             + "environment are. Write the value, or ${path} for that of another setting."
                     );
+                // Akka's parser does not advance past these characters in a list, and loops until it runs out of memory.
+                case ':'
+                or '='
+                or '`'
+                or '^'
+                or '?'
+                or '!'
+                or '@'
+                or '*'
+                or '&'
+                or '\\' when open.TryPeek(out var inner) && inner.Closing == ']':
+                    throw Wrong(line, $"a list item that contains '{text[at]}' must be written in double quotes.");
                 case '{':
                     open.Push(('}', line));
                     break;

@@ -32,20 +32,18 @@ internal static class KnownSettings
     /// <summary>Firecloud's own with their defaults, and the transport's.</summary>
     public static Config Defaults { get; } = NodeSettings.Reference.WithFallback(UdpTransport.DefaultConfig());
 
-    /// <summary>Refuses what nobody would read.</summary>
-    /// <exception cref="ConfigurationException">A key is unknown; the message names the nearest known one.</exception>
+    /// <summary>Rejects unknown settings and settings of the wrong type.</summary>
+    /// <exception cref="ConfigurationException">A setting is unknown or has the wrong type.</exception>
     public static void Check(Config user)
     {
+        SettingTypes.Check(user, NodeSettings.Reference);
+        SettingTypes.Check(user, Akka.Value);
         UnknownKeys.Refuse(user, NodeSettings.Reference, "firecloud");
         UnknownKeys.Refuse(user, Akka.Value, "akka", OpenSections);
     }
 
     /// <summary>True for a setting that holds several values.</summary>
     /// <param name="path">For example firecloud.members.</param>
-    public static bool IsList(string path)
-    {
-        // An empty list calls itself no array, and a text neither.
-        var value = Defaults.GetValue(path) ?? Akka.Value.GetValue(path);
-        return value is not null && !value.IsString() && !value.IsObject();
-    }
+    public static bool IsList(string path) =>
+        SettingTypes.IsList(SettingTypes.Find(Defaults, path) ?? SettingTypes.Find(Akka.Value, path));
 }

@@ -4,6 +4,7 @@ using System.Net;
 using System.Text;
 using System.Text.Unicode;
 using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Protocol;
 using Microsoft.AspNetCore.Builder;
@@ -89,13 +90,9 @@ internal sealed class KeyPaths
             return;
         }
         var user = WebAccess.UserOf(context);
-        if (!user.MayName(key) || (writes && !user.MayWrite))
+        if (AccessPolicy.Authorize(user, writes ? AccessLevel.Write : AccessLevel.Read, key) != AccessDecision.Allowed)
         {
-            await Json.RefuseAsync(
-                context,
-                StatusCodes.Status403Forbidden,
-                writes && !user.MayWrite ? $"User {user.Name} may not write." : $"User {user.Name} may not name this key."
-            );
+            await Json.RefuseAsync(context, StatusCodes.Status403Forbidden, $"User {user.Name} may not access this key.");
             return;
         }
         await _places.WaitAsync(context.RequestAborted);

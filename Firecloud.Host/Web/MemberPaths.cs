@@ -18,17 +18,9 @@ internal static class MemberPaths
     public static void Map(WebApplication web, FirecloudNode node) =>
         web.MapPost(Path, (RequestDelegate)(context => OrderAsync(context, node)));
 
+    // WebAccess has already required the admin level for this path.
     private static async Task OrderAsync(HttpContext context, FirecloudNode node)
     {
-        if (!WebAccess.UserOf(context).IsAdmin)
-        {
-            await Json.RefuseAsync(
-                context,
-                StatusCodes.Status403Forbidden,
-                "Members are changed by users with the right admin (firecloud.resp.users), or by firecloud member with the members' secret."
-            );
-            return;
-        }
         if (await ReadAsync(context) is not { } request)
         {
             await Json.RefuseAsync(

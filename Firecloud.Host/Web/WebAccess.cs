@@ -1,6 +1,6 @@
 // WebAccess.cs - who may ask what over HTTP.
 //
-// PASSWORDS  those of the Redis protocol, by HTTP Basic. Without users everybody in this machine may do everything, as there.
+// PASSWORDS  Users log in with HTTP Basic. AccessPolicy decides what users and anonymous clients may do.
 // BROWSERS   a page of any other site can make its visitor's browser send requests here. It can't read answers, so what changes
 //            something needs a header that browsers send to their own site only. And it can give its own name our address (DNS
 //            rebinding): without passwords only names are served that nobody else can have.
@@ -18,19 +18,18 @@ namespace Firecloud.Host.Web;
 /// <param name="users">Who may log in.</param>
 /// <param name="audit">Notes who changed something.</param>
 /// <param name="asksForCertificates">Only clients with a certificate are served.</param>
-/// <param name="hasSecret">The members have one: then only who has logged in may give orders.</param>
-internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudit audit, bool asksForCertificates, bool hasSecret)
+internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudit audit, bool asksForCertificates)
 {
     /// <summary>Every request that changes something has it.</summary>
     public const string ChangeHeader = "X-Firecloud";
 
+    private const string LoginRequired = "Authentication required. " + AccessPolicy.Remedy;
+
     // A proxy on this machine makes strangers look like neighbours.
     private static readonly string[] OfProxies = ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
 
-    private readonly RespUser _everybody = RespUser.Everybody with { IsAdmin = !asksForCertificates && !hasSecret };
-
     /// <summary>Who sent a request that was let in.</summary>
-    public static RespUser UserOf(HttpContext context) => (RespUser)context.Items[typeof(RespUser)]!;
+    public static Principal UserOf(HttpContext context) => (Principal)context.Items[typeof(Principal)]!;
 
     /// <summary>Answers what may not be, and passes on what may.</summary>
     public async Task CheckAsync(HttpContext context, RequestDelegate next)
@@ -45,9 +44,13 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             await next(context); // says nothing that a port scan does not
             return;
         }
-        if (WhyNot(context) is { } why)
+        if (asksForCertificates && context.Connection.ClientCertificate is null)
         {
-            await Json.RefuseAsync(context, StatusCodes.Status403Forbidden, why);
+            await Json.RefuseAsync(
+                context,
+                StatusCodes.Status403Forbidden,
+                "Show a certificate of firecloud.resp.tls.client-ca."
+            );
             return;
         }
         var changes = !HttpMethods.IsGet(request.Method) && !HttpMethods.IsHead(request.Method);
@@ -60,47 +63,95 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             );
             return;
         }
-        var user = UserOfCertificate(context) ?? (users.Any ? await LogInAsync(context) : _everybody);
-        if (user is null)
+        if (await AuthenticateAsync(context) is not { } user)
             return;
-        context.Items[typeof(RespUser)] = user;
+        context.Items[typeof(Principal)] = user;
+        var required = RequiredLevel(request.Path, changes);
         try
         {
-            await next(context);
+            await (
+                AccessPolicy.Authorize(user, required) switch
+                {
+                    AccessDecision.Allowed => next(context),
+                    AccessDecision.Unauthenticated => ChallengeAsync(context, LoginRequired),
+                    _ => Json.RefuseAsync(
+                        context,
+                        StatusCodes.Status403Forbidden,
+                        $"User {user.Name} may not {(required == AccessLevel.Admin ? "administer the cluster" : "write")} (firecloud.resp.users)."
+                    ),
+                }
+            );
         }
         finally
         {
-            if (changes)
+            // Clients without any rights must not be able to fill the log.
+            if (changes && user.Level > AccessLevel.None)
             {
                 audit.Note(
                     user,
                     context.Connection.RemoteIpAddress,
                     $"{request.Method} {request.Path}",
-                    isAdmin: request.Path == MemberPaths.Path,
+                    isAdmin: required == AccessLevel.Admin,
                     context.Response.StatusCode
                 );
             }
         }
     }
 
-    private RespUser? UserOfCertificate(HttpContext context) =>
+    // Like routing, the comparisons ignore case and a trailing slash. A new API path requires Read unless it is listed here.
+    private static AccessLevel RequiredLevel(PathString path, bool changes) =>
+        path.StartsWithSegments(MemberPaths.Path) ? AccessLevel.Admin
+        : changes ? AccessLevel.Write
+        : !path.StartsWithSegments("/api") || path == "/api/v1/status" || path == "/api/v1/events" ? AccessLevel.Status
+        : AccessLevel.Read;
+
+    // Returns null after sending an error response.
+    private async Task<Principal?> AuthenticateAsync(HttpContext context)
+    {
+        if (UserOfCertificate(context) is { } certified)
+            return certified;
+        if (
+            users.Any
+            && AuthenticationHeaderValue.TryParse(context.Request.Headers.Authorization, out var given)
+            && given is { Scheme: "Basic", Parameter: { } both }
+            && TryDecode(both, out var name, out var password)
+        )
+        {
+            var from = context.Connection.RemoteIpAddress;
+            var login = await users.LogInAsync(name, password, from, context.RequestAborted);
+            if (login.User is not null)
+                return login.User; // Every request logs in, so only the requests that change something are audited.
+            audit.NoteLogin(from, name, login);
+            await ChallengeAsync(context, login.Error!);
+            return null;
+        }
+        var anonymous = settings.Access.Anonymous;
+        if (anonymous.Level == AccessLevel.None || asksForCertificates || CheckAnonymousOrigin(context) is not { } reason)
+            return anonymous;
+        await ChallengeAsync(context, users.Any ? LoginRequired : reason);
+        return null;
+    }
+
+    // Without users, a challenge would make the browser ask for a password that does not exist and hide the message.
+    private Task ChallengeAsync(HttpContext context, string error)
+    {
+        if (!users.Any)
+            return Json.RefuseAsync(context, StatusCodes.Status403Forbidden, error);
+        context.Response.Headers.WWWAuthenticate = "Basic realm=\"Firecloud\", charset=\"UTF-8\"";
+        return Json.RefuseAsync(context, StatusCodes.Status401Unauthorized, error);
+    }
+
+    private Principal? UserOfCertificate(HttpContext context) =>
         settings.Resp.SubjectIsUser
         && context.Connection.ClientCertificate is { } certificate
         && RespTls.NameOf(certificate) is { } name
-        && users.Find(name) is { } user
-            ? user with
-            {
-                IsAdmin = false,
-            }
+            ? users.Find(name)?.WithoutAdmin()
             : null;
 
-    private string? WhyNot(HttpContext context)
+    // Returns the reason why anonymous access does not apply to this request, or null.
+    private string? CheckAnonymousOrigin(HttpContext context)
     {
         var connection = context.Connection;
-        if (asksForCertificates)
-            return connection.ClientCertificate is null ? "Show a certificate of firecloud.resp.tls.client-ca." : null;
-        if (users.Any)
-            return null;
         var isHere =
             connection.RemoteIpAddress is not { } from || IPAddress.IsLoopback(from) || from.Equals(connection.LocalIpAddress);
         if (settings.Resp.IsProtected && (!isHere || OfProxies.Any(context.Request.Headers.ContainsKey)))
@@ -116,27 +167,6 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             || IPAddress.TryParse(host.Trim('[', ']'), out _)
             ? null
             : $"'{host}' is no name of this node's. Use its address, or set firecloud.resp.users.";
-    }
-
-    private async Task<RespUser?> LogInAsync(HttpContext context)
-    {
-        var error = "Log in as a user of firecloud.resp.users.";
-        if (
-            AuthenticationHeaderValue.TryParse(context.Request.Headers.Authorization, out var given)
-            && given is { Scheme: "Basic", Parameter: { } both }
-            && TryDecode(both, out var name, out var password)
-        )
-        {
-            var from = context.Connection.RemoteIpAddress;
-            var login = await users.LogInAsync(name, password, from, context.RequestAborted);
-            if (login.User is not null)
-                return login.User; // with every request: the audit has those that change something
-            audit.NoteLogin(from, name, login);
-            error = login.Error!;
-        }
-        context.Response.Headers.WWWAuthenticate = "Basic realm=\"Firecloud\", charset=\"UTF-8\"";
-        await Json.RefuseAsync(context, StatusCodes.Status401Unauthorized, error);
-        return null;
     }
 
     private static bool TryDecode(string text, out string name, out byte[] password)

@@ -42,12 +42,14 @@ internal sealed class WebServer : IAsyncDisposable
     private readonly WebApplication _web;
     private readonly ClusterWatch _watch;
     private readonly NodeMetrics _metrics;
+    private readonly RevocationMonitor _revocations;
     private readonly ConcurrentDictionary<IPAddress, int> _byAddress = [];
 
     private WebServer(ActorSystem system, FirecloudNode node, RespUsers users, IPEndPoint address, RespTls? tls)
     {
         var client = FirecloudClient.For(system); // ends with the system
         (_watch, _metrics) = (new ClusterWatch(node, client), new NodeMetrics(node));
+        _revocations = new RevocationMonitor(tls);
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoLifetime>();
         builder.Services.AddLogging().AddRoutingCore();
@@ -73,12 +75,12 @@ internal sealed class WebServer : IAsyncDisposable
                     if (tls.AsksForCertificates)
                         https.ClientCertificateMode = ClientCertificateMode.AllowCertificate;
                     listen.UseHttps(https);
+                    listen.Use(next => context => _revocations.TrackAsync(context, next));
                 });
             });
         _web = builder.Build();
         var audit = new RespAudit(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"));
-        var hasSecret = system.Settings.Config.GetStringList("akka.remote.firecloud-udp.secrets", []).Count > 0;
-        var access = new WebAccess(node.Settings, users, audit, tls?.AsksForCertificates == true, hasSecret);
+        var access = new WebAccess(node.Settings, users, audit, tls?.AsksForCertificates == true);
         _web.Use(next => context => access.CheckAsync(context, next));
         _web.UseRouting();
         HealthPaths.Map(_web, node);
@@ -183,6 +185,7 @@ internal sealed class WebServer : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
+        await _revocations.DisposeAsync();
         await _watch.DisposeAsync();
         using var late = new CancellationTokenSource(StopTime);
         await _web.StopAsync(late.Token);

@@ -66,5 +66,5 @@ public sealed class SecretChangeTests(ITestOutputHelper output)
         );
 
     private static string Secrets(params string[] secrets) =>
-        $"\nakka.remote.firecloud-udp.secrets = [{string.Join(", ", secrets.Select(s => $"\"{s}\""))}]\n";
+        $"\nakka.remote.firecloud-udp.derived-client-secret = on\nakka.remote.firecloud-udp.secrets = [{string.Join(", ", secrets.Select(s => $"\"{s}\""))}]\n";
 }

@@ -97,7 +97,10 @@ public sealed class TrustTests
     [Fact]
     public async Task A_secret_that_is_derived_from_the_members_lets_clients_in()
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1], $"akka.remote.firecloud-udp.secrets = [\"{Members}\"]");
+        await using var cluster = await TestCluster.StartAsync(
+            [2, 1],
+            $"akka.remote.firecloud-udp {{ secrets = [\"{Members}\"], derived-client-secret = on }}"
+        );
         await using var client = await ConnectAsync($"127.0.0.1:{cluster.Ports[0]}", Secrets.ForClients(Members));
         Assert.IsType<Done<EntryVersion>>(await client.PutAsync("k", "v"));
         var refused = await Assert.ThrowsAsync<FirecloudException>(() =>

@@ -1,3 +1,4 @@
+using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
 using Firecloud.Tests.Transport.Sealing;
@@ -27,6 +28,10 @@ public sealed class InitCommandTests : IDisposable
         {
             var settings = NodeSettings.From(ConfigFiles.Read(Path.Combine(folder, host, "firecloud.conf")));
             Assert.Equal((node, address, 3), (settings.Self, $"{settings.Address}", settings.Configuration.Votes.Quorum));
+            var password = (await File.ReadAllTextAsync(Path.Combine(folder, host, "admin-password"))).Trim();
+            var admin = Assert.Single(settings.Resp.Users);
+            Assert.Equal(("admin", true, AccessLevel.None), (admin.Name, admin.IsAdmin, settings.Access.Anonymous.Level));
+            Assert.True(admin.Password.Matches(Encoding.UTF8.GetBytes(password)));
             secrets.Add((await File.ReadAllTextAsync(Path.Combine(folder, host, "secret"))).Trim());
         }
         Assert.Null(Secrets.Weakness(Assert.Single(secrets)));

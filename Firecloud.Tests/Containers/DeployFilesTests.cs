@@ -25,6 +25,7 @@ public sealed class DeployFilesTests
             var settings = NodeSettings.From(FirecloudNode.SystemConfig(SettingsLayer.Join(EnvironmentSettings.Read(variables))));
             Assert.Equal($"firecloud-{node}.firecloud:8808", $"{settings.Address}");
             Assert.Equal(int.Parse(Text(Set["replicas"]), null), settings.Configuration.Members.Count);
+            Assert.Equal(AccessLevel.None, settings.Access.Anonymous.Level);
             Assert.Equal([Port("redis"), Port("http")], [settings.Resp.Listen!.Port, settings.Http!.Port]);
         }
     }
@@ -54,7 +55,8 @@ public sealed class DeployFilesTests
             {
                 "FIRECLOUD__NODE" => $"{node}",
                 "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS" => TestSecrets.Members,
-                _ => "",
+                "FIRECLOUD__RESP__USERS" => $"[\"app {PasswordHash.Create("a password"u8.ToArray(), 1000)} write\"]",
+                var name => throw new InvalidOperationException($"The test has no value for {name}."),
             };
 
     private int Port(string name) =>

@@ -1,6 +1,7 @@
 using System.Diagnostics;
 using System.Globalization;
 using System.Net;
+using Firecloud.Actors.Settings;
 using Firecloud.Tests.Resp;
 using Xunit;
 using Xunit.Abstractions;
@@ -117,6 +118,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         info.Environment["CONTAINERS_CONF"] = Path.Combine(_folder, "containers.conf");
         info.Environment["FIRECLOUD_IMAGE"] = $"{Registry}/firecloud:latest";
         info.Environment["FIRECLOUD_SECRET"] = Transport.Sealing.TestSecrets.Members;
+        info.Environment["FIRECLOUD_PASSWORD_HASH"] = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
+        info.Environment["REDISCLI_AUTH"] = "open sesame";
         var run = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(2));
         output.WriteLine($"{program} {string.Join(' ', arguments)}: {run}");
         return run;

@@ -4,7 +4,6 @@ using System.Text;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
-using Firecloud.Host.Commands;
 using Firecloud.Host.Kv739;
 using Firecloud.Tests.Cluster;
 using Firecloud.Tests.Transport.Sealing;
@@ -31,7 +30,7 @@ public sealed class TextDoorTests
         var config = FirecloudNode.SystemConfig(
             ConfigurationFactory.ParseString($"firecloud {{ members = [\"127.0.0.1:1\"], votes = [1], node = 0 }}\n{settings}")
         );
-        Assert.Equal(isOn, NodeService.AnswersTexts(NodeSettings.From(config), config));
+        Assert.Equal(isOn, NodeSettings.From(config).Access.TextClient is not null);
     }
 
     // The sender's address is not proved: an answer that is longer than its question would flood whoever has it.

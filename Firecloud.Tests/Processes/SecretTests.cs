@@ -28,6 +28,7 @@ public sealed class SecretTests : IAsyncLifetime
             await File.WriteAllTextAsync(
                 ConfigFile(i),
                 $$"""
+                akka.remote.firecloud-udp.derived-client-secret = on
                 firecloud {
                   node = {{i}}
                   members = [{{string.Join(", ", _addresses.Select(a => $"\"{a}\""))}}]

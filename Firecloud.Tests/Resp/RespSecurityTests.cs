@@ -19,8 +19,8 @@ public sealed class RespSecurityTests
             """;
         await using var cluster = await RespCluster.StartAsync(users, 2, 1);
         await using var client = await cluster.ConnectAsync();
-        Assert.Equal("-NOAUTH Authentication required.", await client.AskAsync("GET", "k"));
-        Assert.Equal("-NOAUTH Authentication required.", await client.AskAsync("PING"));
+        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("GET", "k"));
+        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("PING"));
         Assert.StartsWith(
             "-NOAUTH HELLO must be called with the client already authenticated",
             await client.AskAsync("HELLO", "3"),
@@ -60,7 +60,7 @@ public sealed class RespSecurityTests
         Assert.Equal("-NOPERM User app has no permissions to run the 'flushall' command", await app.AskAsync("FLUSHALL"));
         Assert.DoesNotContain("\"k\"", await app.AskAsync("KEYS", "*"), StringComparison.Ordinal);
         Assert.Equal("+RESET", await app.AskAsync("RESET"));
-        Assert.Equal("-NOAUTH Authentication required.", await app.AskAsync("GET", "app:a"));
+        Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await app.AskAsync("GET", "app:a"));
     }
 
     [Fact]
@@ -86,6 +86,22 @@ public sealed class RespSecurityTests
         Assert.Null(off.Server(0).WhyNot(IPAddress.Parse("192.0.2.1")));
         await using var users = await RespCluster.StartAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
         Assert.Null(users.Server(0).WhyNot(IPAddress.Parse("192.0.2.1")));
+        // Users let remote clients connect, but anonymous access stays local.
+        await using var both = await RespCluster.StartAsync(
+            $"users = [\"default {Hash("open sesame")} admin\"]",
+            "firecloud.anonymous-access = read",
+            [1]
+        );
+        Assert.Null(both.Server(0).AnonymousFor(IPAddress.Parse("192.0.2.1")));
+        await using var local = await both.ConnectAsync();
+        var replies = await local.PipelineAsync(
+            ["AUTH", "open sesame"],
+            ["SET", "k", "v"],
+            ["RESET"],
+            ["GET", "k"],
+            ["DEL", "k"]
+        );
+        Assert.Equal(["+OK", "+OK", "+RESET", "\"v\"", "-NOPERM"], replies.Select(r => r.Split(' ')[0]));
     }
 
     [Theory]

@@ -5,6 +5,7 @@ using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Resp;
+using Firecloud.Host.Web;
 using Firecloud.Tests.Processes;
 using Xunit;
 
@@ -15,6 +16,7 @@ public sealed class RespTlsTests : IDisposable
 {
     private const string ForServers = "1.3.6.1.5.5.7.3.1";
     private const string ForClients = "1.3.6.1.5.5.7.3.2";
+    private const string AnonymousWrite = "firecloud.anonymous-access = write";
 
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
     private readonly X509Certificate2 _authority = Authority("authority");
@@ -32,7 +34,7 @@ public sealed class RespTlsTests : IDisposable
     [Fact]
     public async Task Only_clients_of_the_authority_get_in_and_are_no_administrators()
     {
-        await using var cluster = await RespCluster.StartAsync(await TlsAsync(), 2, 1);
+        await using var cluster = await RespCluster.StartAsync(await TlsAsync(), AnonymousWrite, [2, 1]);
         Assert.True(cluster.Server(0).TakesStrangers);
         using var known = Signed(_authority, "client");
         using var forClients = Signed(_authority, "client", ForClients);
@@ -42,13 +44,13 @@ public sealed class RespTlsTests : IDisposable
             Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
             Assert.Equal("\"v\"", await client.AskAsync("GET", "k"));
             Assert.Equal(
-                "-NOPERM User default has no permissions to run the 'flushall' command",
+                $"-NOPERM User default has no permissions to run the 'flushall' command. {AccessPolicy.Remedy}",
                 await client.AskAsync("FLUSHALL")
             );
             // Any password is right where there are none; it makes nobody an administrator.
             Assert.Equal("+OK", await client.AskAsync("AUTH", "default", "anything"));
             Assert.Equal(
-                "-NOPERM User default has no permissions to run the 'client|list' command",
+                $"-NOPERM User default has no permissions to run the 'client|list' command. {AccessPolicy.Remedy}",
                 await client.AskAsync("CLIENT", "LIST")
             );
         }
@@ -65,7 +67,11 @@ public sealed class RespTlsTests : IDisposable
         using var known = Signed(_authority, "client");
         using var lost = Signed(_authority, "lost");
         await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
-        await using var cluster = await RespCluster.StartAsync(await TlsAsync($"client-crl = \"{RevokedFile}\""), 2, 1);
+        await using var cluster = await RespCluster.StartAsync(
+            await TlsAsync($"client-crl = \"{RevokedFile}\""),
+            AnonymousWrite,
+            [2, 1]
+        );
         await WorksAsync(cluster, known);
         await WorksAsync(cluster, lost);
         // The list is read again when it changes.
@@ -115,7 +121,69 @@ public sealed class RespTlsTests : IDisposable
                 ["SET", "app:k", "w"],
                 ["GET", "app:k"]
             );
-            Assert.Equal(["-NOAUTH Authentication required.", "+OK", "+OK", "\"w\""], answers);
+            Assert.Equal([$"-NOAUTH Authentication required. {AccessPolicy.Remedy}", "+OK", "+OK", "\"w\""], answers);
+        }
+    }
+
+    [Fact]
+    public async Task Listeners_close_established_connections_when_the_certificate_is_revoked()
+    {
+        using var known = Signed(_authority, "app");
+        using var lost = Signed(_authority, "app");
+        await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
+        // Kubernetes mounts files as symbolic links, whose own timestamp does not change.
+        var link = File.CreateSymbolicLink(Path.Combine(_folder, "link.pem"), RevokedFile).FullName;
+        var tls = await TlsAsync($"client-crl = \"{link}\", subject-is-user = on");
+        await using var cluster = await RespCluster.StartAsync(
+            $"{tls}\nusers = [\"app {PasswordHash.Create("open sesame"u8.ToArray(), 1000)} read\"]",
+            "firecloud.http.listen = \"127.0.0.1:0\"",
+            [1]
+        );
+        await using var web = await WebServer.StartAsync(cluster.Nodes.System(0), cluster.Nodes.Node(0));
+        await using var kept = await ConnectAsync(cluster, known);
+        await using var revoked = await ConnectAsync(cluster, lost);
+        Assert.Equal("+PONG", await revoked.AskAsync("PING"));
+        using var http = new HttpClient(new SocketsHttpHandler { SslOptions = OptionsFor(lost) });
+        await using var watch = await http.GetStreamAsync($"https://{web.Address}/api/v1/watch");
+
+        await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1), lost);
+        var timeout = TimeSpan.FromSeconds(10);
+        Assert.Null(await revoked.ReadAsync().WaitAsync(timeout));
+        await Assert.ThrowsAnyAsync<IOException>(() => watch.CopyToAsync(Stream.Null).WaitAsync(timeout));
+        Assert.Equal("+PONG", await kept.AskAsync("PING"));
+
+        await File.WriteAllTextAsync(RevokedFile, "");
+        Assert.Null(await kept.ReadAsync().WaitAsync(timeout));
+        await RefusedAsync(cluster, lost);
+        File.Delete(RevokedFile);
+        await RefusedAsync(cluster, lost);
+    }
+
+    [Fact]
+    public async Task Certificate_grants_nothing_after_the_last_user_is_removed()
+    {
+        await using var cluster = await RespCluster.StartAsync(await TlsAsync("subject-is-user = on"), 1);
+        using var app = Signed(_authority, "app");
+        await using var client = await ConnectAsync(cluster, app);
+        Assert.StartsWith("-NOAUTH", await client.AskAsync("GET", "k"), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("server.pem", "certificate")]
+    [InlineData("server.key", "certificate")]
+    [InlineData("ca.pem", "client-ca")]
+    [InlineData("revoked.pem", "client-crl")]
+    public async Task RespTls_rejects_an_empty_or_missing_file(string name, string setting)
+    {
+        await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
+        var tls = await TlsAsync($"client-crl = \"{RevokedFile}\"");
+        var text = $"firecloud {{\nmembers = [\"a:1\"], votes = [1], node = 0\nresp {{\n{tls}\n}}\n}}";
+        var settings = NodeSettings.From(ConfigurationFactory.ParseString(text)).Resp;
+        foreach (var damage in new Action<string>[] { file => File.WriteAllText(file, ""), File.Delete })
+        {
+            damage(Path.Combine(_folder, name));
+            var error = Assert.Throws<RespStartException>(() => RespTls.Load(settings));
+            Assert.Contains($"firecloud.resp.tls.{setting} = ", error.Message, StringComparison.Ordinal);
         }
     }
 
@@ -176,16 +244,17 @@ public sealed class RespTlsTests : IDisposable
         RespTestClient.ConnectAsync(cluster.Port(), wrap: async stream =>
         {
             var secure = new SslStream(stream);
-            await secure.AuthenticateAsClientAsync(
-                new SslClientAuthenticationOptions
-                {
-                    TargetHost = "localhost",
-                    ClientCertificates = own is null ? null : [own],
-                    RemoteCertificateValidationCallback = (_, certificate, _, _) => certificate?.Issuer == "CN=authority",
-                }
-            );
+            await secure.AuthenticateAsClientAsync(OptionsFor(own));
             return secure;
         });
+
+    private static SslClientAuthenticationOptions OptionsFor(X509Certificate2? own) =>
+        new()
+        {
+            TargetHost = "localhost",
+            ClientCertificates = own is null ? null : [own],
+            RemoteCertificateValidationCallback = (_, certificate, _, _) => certificate?.Issuer == "CN=authority",
+        };
 
     private static X509Certificate2 Authority(string name)
     {

@@ -19,7 +19,7 @@ public sealed class EnvironmentSettingsTests
         ["FIRECLOUD__VOTES"] = "[1, 1, 1]",
         ["FIRECLOUD__STORAGE__WRITE_BUFFER"] = "8 MiB",
         ["FIRECLOUD__RESP__PROTECTED_MODE"] = "off",
-        ["FIRECLOUD__RESP__USERS"] = "",
+        ["FIRECLOUD__RESP__USERS"] = "[]",
         ["AKKA__LOGLEVEL"] = "DEBUG",
     };
 

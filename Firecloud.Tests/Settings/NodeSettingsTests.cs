@@ -70,7 +70,7 @@ public class NodeSettingsTests
         "firecloud.gateway.max-pendin is not a setting",
         "nearest one is firecloud.gateway.max-pending"
     )]
-    [InlineData("firecloud.limits = 5", "firecloud.limits is not a setting", "firecloud.limits.")]
+    [InlineData("firecloud.limits = 5", "firecloud.limits = 5", "expected a section")]
     [InlineData(
         "firecloud.votes = [0,0,0,0]",
         "firecloud.votes = [0, 0, 0, 0]",
@@ -106,7 +106,7 @@ public class NodeSettingsTests
     [InlineData("firecloud.shards = 0", "firecloud.shards = 0", "1 to 65536 are allowed")]
     [InlineData("firecloud.shards = 65537", "firecloud.shards = 65537", "1 to 65536 are allowed")]
     [InlineData("firecloud.storage.kind = disc", "firecloud.storage.kind = disc", "use disk, or memory")]
-    [InlineData("firecloud.storage.folder = null", "firecloud.storage.folder = null", "give a text")]
+    [InlineData("firecloud.storage.folder = null", "firecloud.storage.folder = null", "expected a string")]
     [InlineData(
         "akka.remote.firecloud-udp.secret = []",
         "akka.remote.firecloud-udp.secret is not a setting",

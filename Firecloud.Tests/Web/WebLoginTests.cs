@@ -17,7 +17,7 @@ public sealed class WebLoginTests
     {
         await using var cluster = await TestCluster.StartAsync(
             [1],
-            $"firecloud.http.listen = \"127.0.0.1:0\"\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
+            $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.anonymous-access = write\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
         );
         await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };

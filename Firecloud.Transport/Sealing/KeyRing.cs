@@ -78,8 +78,7 @@ internal sealed class KeyRing
 
     /// <summary>Makes the ring.</summary>
     /// <param name="members">At least one; the first is used to send.</param>
-    /// <param name="clients">Secrets that only let clients in, with the client's name; empty for those derived from the
-    /// members'.</param>
+    /// <param name="clients">The accepted client secrets, each with the name of its client.</param>
     /// <exception cref="ConfigurationException">A secret is there twice, or two of one owner have the same id by
     /// chance.</exception>
     public KeyRing(IReadOnlyList<string> members, IReadOnlyList<(string Name, string Secret)> clients)
@@ -87,8 +86,6 @@ internal sealed class KeyRing
         MemberOwner = new KeyOwner("members", isClient: false);
         foreach (var secret in members)
             Add(MemberOwner, secret);
-        if (clients.Count == 0)
-            clients = [.. members.Select(s => (Unnamed, ClientSecret(s)))];
         foreach (var (name, secret) in clients)
             Add(ClientNamed(name), secret);
     }

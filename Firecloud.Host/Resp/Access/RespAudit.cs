@@ -43,7 +43,7 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log)
     /// <param name="what">Method and path.</param>
     /// <param name="isAdmin">It is administration, and no write of a key.</param>
     /// <param name="status">HTTP's code of the answer.</param>
-    public void Note(RespUser user, object? from, string what, bool isAdmin, int status)
+    public void Note(Principal user, object? from, string what, bool isAdmin, int status)
     {
         if (kind == AuditKind.Off || (!isAdmin && kind != AuditKind.Writes))
             return;

@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
@@ -17,11 +18,17 @@ internal sealed class RespTls
     private readonly X509Certificate2Collection? _clientCa;
     private readonly RevocationLists? _revoked;
 
+    // Clients send their intermediate CAs only in the handshake, but RevocationMonitor needs them later.
+    private readonly ConcurrentDictionary<string, X509Certificate2> _intermediates = new();
+
     private RespTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revoked) =>
         (_certificate, _clientCa, _revoked) = (certificate, clientCa, revoked);
 
     /// <summary>Clients need a certificate.</summary>
     public bool AsksForCertificates => _clientCa is not null;
+
+    /// <summary>True if revocation lists are configured.</summary>
+    public bool ChecksRevocation => _revoked is not null;
 
     /// <summary>Reads the files of the settings; null where none are named.</summary>
     /// <exception cref="RespStartException">A file can't be used.</exception>
@@ -75,33 +82,58 @@ internal sealed class RespTls
             {
                 var why = errors.HasFlag(SslPolicyErrors.RemoteCertificateNotAvailable)
                     ? "there is none"
-                    : WhyNot(certificate, chain);
+                    : Validate(certificate, chain);
                 if (why is not null)
                     refused($"The certificate of a client of the Redis protocol, {certificate.Subject}, is refused: {why}");
                 return why is null;
             },
         };
 
-    private string? WhyNot(X509Certificate2 certificate, X509Chain? sent)
+    /// <summary>Returns the version of the revocation lists, or null if they cannot be read.</summary>
+    public (int Reloads, int Expired)? RevocationVersion()
+    {
+        try
+        {
+            return _revoked?.Version();
+        }
+        catch (Exception e) when (IsUnusableFile(e))
+        {
+            return null;
+        }
+    }
+
+    /// <summary>Returns the reason why a client certificate is rejected, or null if it is accepted.</summary>
+    /// <param name="certificate">The client's certificate.</param>
+    /// <param name="sent">The chain from the handshake, or null for an established connection.</param>
+    public string? Validate(X509Certificate2 certificate, X509Chain? sent)
     {
         using var chain = new X509Chain();
         chain.ChainPolicy.TrustMode = X509ChainTrustMode.CustomRootTrust;
         chain.ChainPolicy.CustomTrustStore.AddRange(_clientCa!);
         chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck; // it would ask the network; RevocationLists does it
         chain.ChainPolicy.ApplicationPolicy.Add(new Oid(ForClients)); // a server's certificate is none of a client
-        if (sent is not null)
-            chain.ChainPolicy.ExtraStore.AddRange(sent.ChainPolicy.ExtraStore);
-        if (!chain.Build(certificate))
-            return string.Join(" ", chain.ChainStatus.Select(s => s.StatusInformation.Trim()));
+        chain.ChainPolicy.ExtraStore.AddRange(sent?.ChainPolicy.ExtraStore ?? [.. _intermediates.Values]);
         try
         {
+            if (!chain.Build(certificate))
+                return string.Join(" ", chain.ChainStatus.Select(s => s.StatusInformation.Trim()));
+            foreach (var issuer in chain.ChainElements.Skip(1).SkipLast(1).Select(element => element.Certificate))
+                _intermediates.GetOrAdd(
+                    issuer.Thumbprint,
+                    (_, data) => X509CertificateLoader.LoadCertificate(data),
+                    issuer.RawData
+                );
             return _revoked?.WhyNot(chain.ChainElements);
         }
-        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        catch (Exception e) when (e is not OutOfMemoryException)
         {
+            // Any failure rejects the certificate. An exception would end the process when RevocationMonitor's timer calls this.
             return $"the revocation lists can't be read (firecloud.resp.tls.client-crl): {e.Message}";
         }
     }
+
+    private static bool IsUnusableFile(Exception e) =>
+        e is CryptographicException or IOException or UnauthorizedAccessException or ArgumentException;
 
     private static T Read<T>(string key, string file, Func<T> read)
     {
@@ -109,7 +141,7 @@ internal sealed class RespTls
         {
             return read();
         }
-        catch (Exception e) when (e is CryptographicException or IOException or UnauthorizedAccessException)
+        catch (Exception e) when (IsUnusableFile(e))
         {
             throw new RespStartException($"firecloud.resp.tls.{key} = {file} can't be used: {e.Message} Name a PEM file.", e);
         }

@@ -16,7 +16,7 @@ namespace Firecloud.Host.Resp;
 /// <param name="User">Who it is; null: nobody.</param>
 /// <param name="Error">For the client, where it is nobody.</param>
 /// <param name="IsChecked">The password was looked at, not only found again or refused.</param>
-internal readonly record struct Login(RespUser? User, string? Error, bool IsChecked);
+internal readonly record struct Login(Principal? User, string? Error, bool IsChecked);
 
 /// <summary>The users of the settings. From any thread.</summary>
 internal sealed class RespUsers
@@ -25,7 +25,7 @@ internal sealed class RespUsers
     private const int MaxSources = 4096;
     private const int MaxPassword = 1024;
 
-    private readonly Dictionary<string, (PasswordHash Hash, RespUser User)> _users;
+    private readonly Dictionary<string, (PasswordHash Hash, Principal User)> _users;
     private readonly Func<long> _nowMs;
     private readonly byte[] _key = RandomNumberGenerator.GetBytes(32);
     private readonly PasswordChecks _checks = new();
@@ -38,18 +38,18 @@ internal sealed class RespUsers
     /// <param name="nowMs">The system's clock; tests have their own.</param>
     public RespUsers(IReadOnlyList<RespUserSettings> users, Func<long>? nowMs = null)
     {
-        _users = users.ToDictionary(u => u.Name, u => (u.Password, RespUser.From(u)), StringComparer.Ordinal);
+        _users = users.ToDictionary(u => u.Name, u => (u.Password, Principal.From(u)), StringComparer.Ordinal);
         _nowMs = nowMs ?? (() => Environment.TickCount64);
     }
 
-    /// <summary>False: nobody needs a password.</summary>
+    /// <summary>True if at least one user is configured.</summary>
     public bool Any => _users.Count > 0;
 
     /// <summary>True for a user of the settings; without any, for who is everybody then.</summary>
-    public bool Has(string name) => Any ? _users.ContainsKey(name) : name == RespUser.Everybody.Name;
+    public bool Has(string name) => Any ? _users.ContainsKey(name) : name == "default";
 
     /// <summary>A user by name, or null.</summary>
-    public RespUser? Find(string name) => _users.TryGetValue(name, out var found) ? found.User : null;
+    public Principal? Find(string name) => _users.TryGetValue(name, out var found) ? found.User : null;
 
     /// <summary>Finds out whose password this is.</summary>
     /// <param name="name">As in AUTH.</param>

@@ -12,7 +12,8 @@ namespace Firecloud.Host.Resp;
 internal sealed class RevocationLists(string file)
 {
     private readonly Lock _lock = new();
-    private DateTime _written;
+    private byte[] _content = [];
+    private int _reloads;
     private IReadOnlyList<X509Crl> _lists = [];
 
     /// <summary>
@@ -43,17 +44,28 @@ internal sealed class RevocationLists(string file)
         return null;
     }
 
+    /// <summary>Returns a value that changes whenever the file changes or one of its lists expires.</summary>
+    public (int Reloads, int Expired) Version()
+    {
+        lock (_lock)
+        {
+            var expired = Read().Count(list => list.NextUpdate < DateTime.UtcNow);
+            return (_reloads, expired);
+        }
+    }
+
     /// <summary>Reads the file where it has changed.</summary>
     public IReadOnlyList<X509Crl> Read()
     {
         lock (_lock)
         {
-            var written = File.GetLastWriteTimeUtc(file);
-            if (_lists.Count > 0 && written == _written)
+            // The timestamp is not reliable: it does not change when the target of a symbolic link does.
+            var content = File.ReadAllBytes(file);
+            if (_lists.Count > 0 && content.AsSpan().SequenceEqual(_content))
                 return _lists;
             try
             {
-                _lists = [.. new X509CrlParser().ReadCrls(File.ReadAllBytes(file))];
+                _lists = [.. new X509CrlParser().ReadCrls(content)];
             }
             catch (Exception e) when (e is not (IOException or UnauthorizedAccessException))
             {
@@ -61,7 +73,7 @@ internal sealed class RevocationLists(string file)
             }
             if (_lists.Count == 0)
                 throw new CryptographicException("There is no revocation list in it.");
-            _written = written;
+            (_content, _reloads) = (content, _reloads + 1);
             return _lists;
         }
     }

@@ -1,4 +1,4 @@
-using System.Text;
+using Firecloud.Actors.Settings;
 
 namespace Firecloud.Host.Resp;
 
@@ -23,15 +23,8 @@ internal static class CommandRules
         {
             return $"ERR Can't execute '{spec.LowerName}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";
         }
-        if (call.Session.User is not { } user)
-        {
-            if (!spec.Flags.HasFlag(CommandFlags.NoAuth))
-                return RespErrors.NotLoggedIn;
-        }
-        else if (WhyNot(user, call) is { } denied)
-        {
+        if (Authorize(call) is { } denied)
             return denied;
-        }
         if (spec.Keys.First == 0)
             return null;
         var most = call.Server.Settings.MaxPipeline;
@@ -41,41 +34,28 @@ internal static class CommandRules
             : null;
     }
 
-    private static string? WhyNot(RespUser user, CommandCall call)
+    // Commands inside MULTI and scripts pass through here too, before they are queued or run.
+    private static string? Authorize(CommandCall call)
     {
-        var spec = call.Spec;
-        if (spec.Flags.HasFlag(CommandFlags.Write) && !user.MayWrite)
-            return NoPermission(user, spec.LowerName);
-        if (call.IsAdmin && !user.IsAdmin)
-        {
-            return NoPermission(
-                user,
-                spec.AdminSubcommands.Count > 0 ? $"{spec.LowerName}|{call.Text(1).ToLowerInvariant()}" : spec.LowerName
-            );
-        }
-        if (user.Prefixes.Count == 0)
-            return null;
-        return spec.Keys.Of(call.Arguments).All(user.MayName) ? null : "NOPERM No permissions to access a key";
+        var (spec, user) = (call.Spec, call.Session.User);
+        var required =
+            spec.Flags.HasFlag(CommandFlags.NoAuth) ? AccessLevel.None
+            : call.IsAdmin ? AccessLevel.Admin
+            : spec.Flags.HasFlag(CommandFlags.Write) ? AccessLevel.Write
+            : AccessLevel.Read;
+        var decision = AccessPolicy.Authorize(user, required);
+        if (decision == AccessDecision.Allowed)
+            return user is { Prefixes.Count: > 0 } ? AuthorizeKeys(user, required, call) : null;
+        if (user is null)
+            return RespErrors.NotLoggedIn;
+        var isSubcommand = call.IsAdmin && spec.AdminSubcommands.Count > 0;
+        var command = isSubcommand ? $"{spec.LowerName}|{call.Text(1).ToLowerInvariant()}" : spec.LowerName;
+        var error = $"NOPERM User {user.Name} has no permissions to run the '{command}' command";
+        return decision == AccessDecision.Unauthenticated ? $"{error}. {AccessPolicy.Remedy}" : error;
     }
 
-    private static string NoPermission(RespUser user, string command) =>
-        $"NOPERM User {user.Name} has no permissions to run the '{command}' command";
-}
-
-/// <summary>Who a client is.</summary>
-/// <param name="Name">As in AUTH.</param>
-/// <param name="MayWrite">May change keys.</param>
-/// <param name="IsAdmin">May look at and end other clients, and empty the store.</param>
-/// <param name="Prefixes">Keys that it may name begin with one of these; none: all keys.</param>
-internal sealed record RespUser(string Name, bool MayWrite, bool IsAdmin, IReadOnlyList<byte[]> Prefixes)
-{
-    /// <summary>Everybody, where no users are set up.</summary>
-    public static RespUser Everybody { get; } = new("default", true, true, []);
-
-    /// <summary>True for a key that it may name.</summary>
-    public bool MayName(byte[] key) => Prefixes.Count == 0 || Prefixes.Any(p => key.AsSpan().StartsWith(p));
-
-    /// <summary>One of the settings.</summary>
-    public static RespUser From(Actors.Settings.RespUserSettings settings) =>
-        new(settings.Name, settings.MayWrite, settings.IsAdmin, [.. settings.Prefixes.Select(Encoding.UTF8.GetBytes)]);
+    private static string? AuthorizeKeys(Principal user, AccessLevel required, CommandCall call) =>
+        call.Spec.Keys.Of(call.Arguments).All(key => AccessPolicy.Authorize(user, required, key) == AccessDecision.Allowed)
+            ? null
+            : "NOPERM No permissions to access a key";
 }

@@ -1,4 +1,5 @@
 using System.Net;
+using Firecloud.Actors.Settings;
 
 namespace Firecloud.Host.Resp;
 
@@ -95,7 +96,8 @@ internal static class ConnectionCommands
         {
             return Fail(
                 "NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> "
-                    + "option can be used to authenticate the client and select the RESP protocol version at the same time"
+                    + "option can be used to authenticate the client and select the RESP protocol version at the same time. "
+                    + AccessPolicy.Remedy
             );
         }
         if (call.Connection.LogIn(user) is { } full)
@@ -130,7 +132,7 @@ internal static class ConnectionCommands
     {
         if (call.Count > 3)
             return Fail(RespErrors.Syntax);
-        if (!call.Server.Users.Any && call.Count == 2)
+        if (!call.Server.Users.Any && call.Session.Anonymous is not null && call.Count == 2)
         {
             return Fail(
                 "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?"
@@ -145,11 +147,13 @@ internal static class ConnectionCommands
     private static async Task<Login> LogInAsync(CommandCall call, string name, byte[] password)
     {
         var (server, session) = (call.Server, call.Session);
-        // As at Redis: without passwords the default user takes any.
         if (!server.Users.Any)
-            return name == "default"
-                ? new Login(server.Everybody, null, false)
+        {
+            // As in Redis, the default user accepts any password if no users exist. It only has the anonymous rights.
+            return session.Anonymous is null ? new Login(null, $"{RespErrors.WrongPassword} {AccessPolicy.Remedy}", false)
+                : name == session.Anonymous.Name ? new Login(session.Anonymous, null, false)
                 : new Login(null, RespErrors.WrongPassword, false);
+        }
         Login login;
         try
         {
@@ -196,8 +200,10 @@ internal static class ConnectionCommands
         (session.Protocol, session.Name, session.WantsReplies, session.Skip) = (2, "", true, 0);
         TransactionCommands.Discard(call);
         await call.Connection.EndPushesAsync();
-        if (call.Server.Users.Any)
+        if (session.Anonymous is null)
             call.Connection.LogOut();
+        else if (call.Connection.LogIn(session.Anonymous) is { } error)
+            return Fail(error);
         return writer => writer.Simple("RESET");
     }
 

@@ -5,6 +5,7 @@
 //          Of a client that has not logged in: ClientInput. Of all clients together: RespMemory.
 using System.Buffers;
 using System.IO.Pipelines;
+using Firecloud.Actors.Settings;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 
@@ -89,7 +90,7 @@ internal sealed class RespConnection
 
     /// <summary>The client is this user from now on.</summary>
     /// <returns>The error where it can't be, which also ends the connection; else null.</returns>
-    public string? LogIn(RespUser user)
+    public string? LogIn(Principal user)
     {
         if (!Server.Places.TryLogIn(_place))
         {

@@ -36,6 +36,7 @@ internal sealed class RespServer : IAsyncDisposable
     private readonly CancellationTokenSource _stopping = new();
     private readonly WebApplication _web;
     private readonly Timer _sweeper;
+    private readonly RevocationMonitor _revocations;
     private readonly SeldomWarning _http;
     private readonly SeldomWarning _cutStrangers;
     private readonly SeldomWarning _cutClients;
@@ -76,8 +77,7 @@ internal sealed class RespServer : IAsyncDisposable
         Watches = new KeyWatches(() => client.Value);
         Audit = new RespAudit(settings.Audit, Log);
         _certificates = new SeldomWarning(Log, 310);
-        // A certificate says who somebody is, not that he may empty the store.
-        Everybody = RespUser.Everybody with { IsAdmin = tls?.AsksForCertificates != true };
+        _revocations = new RevocationMonitor(tls);
         TakesStrangers = !settings.IsProtected || Users.Any || tls?.AsksForCertificates == true;
         _web = Create(address, tls, places);
         _sweeper = new Timer(_ => EndLate(), null, SweepTime, SweepTime);
@@ -100,9 +100,6 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Changes of keys, for clients that want to be told.</summary>
     public KeyWatches Watches { get; }
-
-    /// <summary>Who a client is where no users are set up.</summary>
-    public RespUser Everybody { get; }
 
     public RespAudit Audit { get; }
 
@@ -161,6 +158,7 @@ internal sealed class RespServer : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await _sweeper.DisposeAsync();
+        await _revocations.DisposeAsync();
         await _stopping.CancelAsync();
         foreach (var client in Clients)
             client.Abort("The node stops.");
@@ -222,12 +220,13 @@ internal sealed class RespServer : IAsyncDisposable
             Id = Interlocked.Increment(ref _lastId),
             From = context.RemoteEndPoint,
             At = context.LocalEndPoint,
+            Anonymous = AnonymousFor((context.RemoteEndPoint as IPEndPoint)?.Address),
         };
         var connection = new RespConnection(this, context, context.Features.Get<RespPlace>()!, session);
         var refusal = WhyNot((context.RemoteEndPoint as IPEndPoint)?.Address);
         if (refusal is not null)
             Counters.CountRejected();
-        else if (UserOf(context) is { } user)
+        else if ((UserOf(context) ?? session.Anonymous) is { } user)
             refusal = connection.LogIn(user);
         if (refusal is not null)
         {
@@ -266,19 +265,28 @@ internal sealed class RespServer : IAsyncDisposable
     {
         if (TakesStrangers || (from is not null && IPAddress.IsLoopback(from)))
             return null;
+        if (Node.Settings.Access.Anonymous.Level < AccessLevel.Read)
+            return $"DENIED Authentication is required, and no user is configured. {AccessPolicy.Remedy}";
         return "DENIED Firecloud is in protected mode: no users and no client certificates are set up, so only this machine is served. "
             + "Set firecloud.resp.users, or firecloud.resp.tls.client-ca, or, in a network that keeps strangers away, "
             + "firecloud.resp.protected-mode = off.";
     }
 
-    // Who a client is before it says a password, or null.
-    private RespUser? UserOf(ConnectionContext context)
+    /// <summary>Returns the principal of a client at this address that has not logged in, or null if it must log in.</summary>
+    internal Principal? AnonymousFor(IPAddress? from)
     {
-        if (!Users.Any)
-            return Everybody;
+        var anonymous = Node.Settings.Access.Anonymous;
+        var isAdmitted =
+            !Settings.IsProtected || Settings.ClientCa.Length > 0 || (from is not null && IPAddress.IsLoopback(from));
+        return isAdmitted && AccessPolicy.Authorize(anonymous, AccessLevel.Read) == AccessDecision.Allowed ? anonymous : null;
+    }
+
+    // Returns the user that the client's certificate stands for, or null.
+    private Principal? UserOf(ConnectionContext context)
+    {
         if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)
             return null;
-        return RespTls.NameOf(certificate) is { } name && Users.Find(name) is { } user ? user with { IsAdmin = false } : null;
+        return RespTls.NameOf(certificate) is { } name ? Users.Find(name)?.WithoutAdmin() : null;
     }
 
     private void EndLate()
@@ -331,7 +339,10 @@ internal sealed class RespServer : IAsyncDisposable
                     listen.Protocols = HttpProtocols.None;
                     listen.Use(next => context => EnterAsync(context, next));
                     if (tls is not null)
+                    {
                         listen.UseHttps(tls.Options(_certificates.Say));
+                        listen.Use(next => context => _revocations.TrackAsync(context, next));
+                    }
                     listen.Run(ServeAsync);
                 });
             });

@@ -1,5 +1,6 @@
 using System.Globalization;
 using System.Net;
+using Firecloud.Actors.Settings;
 
 namespace Firecloud.Host.Resp;
 
@@ -36,7 +37,10 @@ internal sealed class RespSession
     public string LibraryVersion { get; set; } = "";
 
     /// <summary>Who it is; null until it has said its password.</summary>
-    public RespUser? User { get; set; }
+    public Principal? User { get; set; }
+
+    /// <summary>The principal of this client when it is not logged in, or null if it must log in.</summary>
+    public Principal? Anonymous { get; init; }
 
     /// <summary>The last command, in small letters.</summary>
     public string LastCommand { get; set; } = "NULL";

@@ -1,5 +1,6 @@
 using System.Net;
 using System.Text;
+using Firecloud.Actors.Settings;
 using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
@@ -11,7 +12,7 @@ internal static class RespErrors
     public const string Syntax = "ERR syntax error";
     public const string NotAnInteger = "ERR value is not an integer or out of range";
     public const string Overflow = "ERR increment or decrement would overflow";
-    public const string NotLoggedIn = "NOAUTH Authentication required.";
+    public const string NotLoggedIn = "NOAUTH Authentication required. " + AccessPolicy.Remedy;
     public const string WrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
 
     public const string TooManyClients = "ERR max number of clients reached";

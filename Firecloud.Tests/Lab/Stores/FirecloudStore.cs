@@ -142,6 +142,7 @@ internal sealed class FirecloudStore : LabStore
               members = [{{string.Join(", ", _addresses.Select(a => $"\"{a}\""))}}]
               votes = [{{string.Join(", ", Votes)}}]
               storage.folder = "{{FolderOf(member)}}"
+              anonymous-access = admin
               resp {
                 listen = "{{Network.Address(member)}}:{{RespPort}}"
                 protected-mode = off

@@ -346,7 +346,8 @@ public class SealTests
             1
         )[0];
 
-    internal static KeyRing Ring(params string[] members) => new(members, []);
+    internal static KeyRing Ring(params string[] members) =>
+        new(members, [.. members.Select(secret => (KeyRing.Unnamed, KeyRing.ClientSecret(secret)))]);
 
     internal static SessionSeal Session(KeyRing ring, SessionNumbers numbers) => new(ring.Members[0], numbers, agreement: null);
 

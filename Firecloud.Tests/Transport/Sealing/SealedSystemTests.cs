@@ -130,7 +130,7 @@ public class SealedSystemTests
     [InlineData("secrets = [\"00112233445566778899aabbccddeeff0011223344556677\"]", "does not stand for 32 random bytes")]
     [InlineData("secrets = [\"1111111111111111111111111111111111111111111111111111111111111111\"]", "repeats itself")]
     [InlineData("secrets = [\"file:/no/such/file\"]", "secrets[0]: the file /no/such/file can't be read")]
-    [InlineData("secrets = { fine = \"" + Old + "\" }", "secrets must be a list")]
+    [InlineData("secrets = { fine = \"" + Old + "\" }", "secrets = {…}: expected a list")]
     [InlineData("client-secrets = [\"" + Old + "\"]", "client-secrets is set and secrets is not")]
     [InlineData("secrets = [\"" + Old + "\", \"" + Old + "\"]", "are the same secret")]
     [InlineData(

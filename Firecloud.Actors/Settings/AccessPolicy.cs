@@ -1,0 +1,132 @@
+using System.Text;
+using Firecloud.Transport;
+
+namespace Firecloud.Actors.Settings;
+
+/// <summary>The rights of a principal, or the rights that an action requires. Each level includes the lower levels.</summary>
+internal enum AccessLevel
+{
+    /// <summary>Allows only health probes and authentication.</summary>
+    None,
+
+    /// <summary>Allows the status, the metrics and the web page over HTTP.</summary>
+    Status,
+
+    /// <summary>Allows reading, scanning and watching keys.</summary>
+    Read,
+
+    /// <summary>Allows changing keys.</summary>
+    Write,
+
+    /// <summary>Allows membership changes and other administration.</summary>
+    Admin,
+}
+
+/// <summary>The result of <see cref="AccessPolicy.Authorize"/>.</summary>
+internal enum AccessDecision
+{
+    /// <summary>The action is allowed.</summary>
+    Allowed,
+
+    /// <summary>The action requires a credential, and the client has not presented one.</summary>
+    Unauthenticated,
+
+    /// <summary>The principal's level is too low.</summary>
+    Forbidden,
+
+    /// <summary>The key is outside the principal's prefixes.</summary>
+    KeyForbidden,
+}
+
+/// <summary>The identity and the rights of a client of any listener.</summary>
+/// <param name="Name">The name that appears in the audit log.</param>
+/// <param name="Level">The highest level of action that the client may perform.</param>
+/// <param name="Prefixes">The prefixes of the keys that the client may access. An empty list allows all keys.</param>
+internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<byte[]> Prefixes)
+{
+    /// <summary>True if the client has not authenticated as a user.</summary>
+    public bool IsAnonymous { get; init; }
+
+    /// <summary>Creates the principal of a configured user.</summary>
+    public static Principal From(RespUserSettings user) =>
+        new(
+            user.Name,
+            user.IsAdmin ? AccessLevel.Admin
+                : user.MayWrite ? AccessLevel.Write
+                : AccessLevel.Read,
+            [.. user.Prefixes.Select(Encoding.UTF8.GetBytes)]
+        );
+
+    /// <summary>Returns true if a scan or a notification may reveal the key to this principal.</summary>
+    public bool MayName(byte[] key) => AccessPolicy.Authorize(this, AccessLevel.Read, key) == AccessDecision.Allowed;
+
+    /// <summary>Returns the same principal without the right to administer, which always requires the password.</summary>
+    public Principal WithoutAdmin() => Level == AccessLevel.Admin ? this with { Level = AccessLevel.Write } : this;
+}
+
+/// <summary>Decides what clients may do. The RESP, HTTP, kv739 and UDP listeners all call <see cref="Authorize"/>.</summary>
+internal sealed class AccessPolicy
+{
+    /// <summary>Tells an unauthenticated client how to obtain a credential, and how an operator can opt out.</summary>
+    public const string Remedy =
+        "Log in as a user from firecloud.resp.users (firecloud init creates the user admin and writes the file admin-password). "
+        + "To add a user, run firecloud hash-password and add \"NAME HASH read|write|admin\" to that list. "
+        + "To allow access without a login, set firecloud.anonymous-access to status, read, write or admin.";
+
+    private static readonly Principal Member = new("members", AccessLevel.Admin, []);
+
+    private readonly bool _hasSecret;
+
+    /// <param name="anonymous">The value of <c>anonymous-access</c>, or null for auto.</param>
+    /// <param name="kv739">The value of <c>kv739</c>, or null for auto.</param>
+    /// <param name="hasSecret">True if the members have a secret.</param>
+    /// <param name="resp">The settings with the users and the client CA.</param>
+    public AccessPolicy(AccessLevel? anonymous, bool? kv739, bool hasSecret, RespSettings resp)
+    {
+        _hasSecret = hasSecret;
+        var isSecured = hasSecret || resp.Users.Count > 0 || resp.ClientCa.Length > 0;
+        var level = anonymous ?? (isSecured ? AccessLevel.None : AccessLevel.Admin);
+        Anonymous = new Principal("default", level, []) { IsAnonymous = true };
+        TextClient = kv739 switch
+        {
+            true => Anonymous with { Level = AccessLevel.Write },
+            null when !isSecured && level >= AccessLevel.Read => Anonymous,
+            _ => null,
+        };
+    }
+
+    /// <summary>The principal of a RESP or HTTP client that has not logged in.</summary>
+    public Principal Anonymous { get; }
+
+    /// <summary>The principal of kv739 datagrams, which cannot carry a credential. Null if that listener is off.</summary>
+    public Principal? TextClient { get; }
+
+    /// <summary>Decides whether a client may perform an action.</summary>
+    /// <param name="principal">The client, or null if it is unknown.</param>
+    /// <param name="required">The level that the action requires.</param>
+    /// <param name="key">The key that the action accesses, if any.</param>
+    public static AccessDecision Authorize(Principal? principal, AccessLevel required, byte[]? key = null)
+    {
+        if (required == AccessLevel.None)
+            return AccessDecision.Allowed;
+        if (principal is null)
+            return AccessDecision.Unauthenticated;
+        if (principal.Level < required)
+            return principal.IsAnonymous ? AccessDecision.Unauthenticated : AccessDecision.Forbidden;
+        if (key is null || principal.Prefixes.Count == 0)
+            return AccessDecision.Allowed;
+        foreach (var prefix in principal.Prefixes)
+        {
+            if (key.AsSpan().StartsWith(prefix))
+                return AccessDecision.Allowed;
+        }
+        return AccessDecision.KeyForbidden;
+    }
+
+    /// <summary>Returns the principal of a UDP peer. Without a secret, peers cannot be distinguished from members.</summary>
+    /// <param name="peer">The identity that the peer has proved, or null if it has no session.</param>
+    public Principal? ForPeer(PeerIdentity? peer) =>
+        !_hasSecret || peer is { Client: null } ? Member
+        : peer is { Client: { } name } ? new Principal(name, AccessLevel.Write, [])
+        : null;
+}

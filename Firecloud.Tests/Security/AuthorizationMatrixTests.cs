@@ -1,0 +1,196 @@
+using System.Net;
+using System.Net.Http.Headers;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Client;
+using Firecloud.Host.Kv739;
+using Firecloud.Host.Resp;
+using Firecloud.Host.Web;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Cluster;
+using Firecloud.Tests.Kv739;
+using Firecloud.Tests.Resp;
+using Firecloud.Tests.Transport.Sealing;
+using Firecloud.Transport;
+using Xunit;
+
+namespace Firecloud.Tests.Security;
+
+/// <summary>Tries every kind of action at every listener with every kind of credential.</summary>
+[Trait("Needs", "nodes")]
+public sealed class AuthorizationMatrixTests
+{
+    private const string Password = "open sesame";
+    private const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n";
+    private const string Listeners =
+        "firecloud { cluster = off, resp.listen = \"127.0.0.1:0\", http.listen = \"127.0.0.1:0\" }\n";
+    private const string Users = "firecloud.resp.users = [\"reader # read\", \"writer # write\", \"boss # admin\"]\n";
+
+    private static readonly string[] Levels = ["none", "status", "read", "write", "admin"];
+
+    // A semicolon separates the commands of one pipeline.
+    private static readonly (string Level, string Commands)[] RespActions =
+    [
+        ("read", "GET k"),
+        ("read", "SCAN 0"),
+        ("read", "MULTI;GET k;EXEC"),
+        ("read", "SUBSCRIBE __keyspace@0__:other"),
+        ("read", "CLIENT TRACKING ON"),
+        ("read", "FIRECLOUD.WATCH other"),
+        ("read", "FIRECLOUD.STATUS"),
+        ("write", "SET k v"),
+        ("write", "MULTI;SET k v;EXEC"),
+        ("write", "EVALSHA 0 1 k v"),
+        ("admin", "CLIENT LIST"),
+        ("admin", "FLUSHALL"),
+        ("admin", "FIRECLOUD.MEMBER REMOVE 127.0.0.1:1"),
+    ];
+
+    private static readonly (string Level, string Method, string Path)[] HttpActions =
+    [
+        ("status", "GET", "/"),
+        ("status", "GET", "/api/v1/status"),
+        ("status", "GET", "/metrics"),
+        ("read", "GET", "/api/v1/keys"),
+        ("read", "GET", "/API/v1/Keys/"),
+        ("read", "GET", "/api/v1/keys/k"),
+        ("read", "GET", "/api/v1/watch?prefix=other"),
+        ("write", "PUT", "/api/v1/keys/k"),
+        ("write", "DELETE", "/api/v1/keys/k"),
+        ("admin", "POST", "/api/v1/members"),
+        ("admin", "POST", "/api/v1/members/"),
+    ];
+
+    [Theory]
+    [InlineData("", "admin", "write")]
+    [InlineData(Secret, "none", "none")]
+    [InlineData(Secret + "firecloud.resp.protected-mode = off\nfirecloud.kv739 = on", "none", "write")]
+    [InlineData(Secret + Users, "none", "none")]
+    [InlineData(Secret + "firecloud.anonymous-access = status", "status", "none")]
+    [InlineData(Secret + Users + "firecloud.anonymous-access = read", "read", "none")]
+    [InlineData(Secret + "firecloud.anonymous-access = write", "write", "none")]
+    [InlineData(Secret + "firecloud.anonymous-access = admin", "admin", "none")]
+    [InlineData("firecloud.anonymous-access = read", "read", "read")]
+    [InlineData("firecloud.resp.users = [\n]", "none", "none")] // The last user was removed.
+    public async Task Listeners_allow_exactly_the_actions_of_the_credential(string settings, string anonymous, string kv739)
+    {
+        var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000).ToString();
+        await using var cluster = await TestCluster.StartAsync(
+            [1],
+            Listeners + settings.Replace("#", hash, StringComparison.Ordinal)
+        );
+        await using var resp = await RespServer.StartAsync(cluster.System(0), cluster.Node(0));
+        await using var web = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        await using var texts = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{web.Address}") };
+        Assert.Equal(HttpStatusCode.OK, (await http.GetAsync("/livez")).StatusCode);
+        Assert.Equal(HttpStatusCode.OK, (await http.GetAsync("/readyz")).StatusCode);
+
+        // If no users exist, logging in as the default user must not grant more than anonymous access.
+        (string? User, string Level)[] credentials = settings.Contains(Users, StringComparison.Ordinal)
+            ? [(null, anonymous), ("reader", "read"), ("writer", "write"), ("boss", "admin")]
+            : [(null, anonymous), ("default", anonymous)];
+        var failures = new List<string>();
+        foreach (var (user, level) in credentials)
+        {
+            foreach (var (needed, commands) in RespActions)
+                Expect($"RESP {commands}", needed, await RespDenialAsync(resp.Address.Port, user, commands));
+            foreach (var (needed, method, path) in HttpActions)
+                Expect($"HTTP {method} {path}", needed, await HttpDenialAsync(http, user, method, path));
+
+            void Expect(string action, string needed, string? denial)
+            {
+                if (Includes(level, needed) != denial is null)
+                    failures.Add($"{action} as {user ?? "anonymous"}: {denial ?? "allowed"}");
+                else if (user is null && denial is not null && !ExplainsRemedy(denial))
+                    failures.Add($"{action} does not explain the remedy: {denial}");
+            }
+        }
+        using var textClient = new TextAsker();
+        foreach (var (needed, request) in new[] { ("read", "GET [k] [1]"), ("write", "PUT [k] [v] [2]") })
+        {
+            var response = await textClient.AskAsync(cluster.Ports[0], request);
+            if (Includes(kv739, needed) != response.StartsWith("OK", StringComparison.Ordinal))
+                failures.Add($"kv739 {request}: {response}");
+        }
+        Assert.True(failures.Count == 0, string.Join('\n', failures));
+    }
+
+    // The transport normally drops these messages. The wider client-paths show that the node checks them too.
+    [Fact]
+    public async Task Udp_admin_commands_require_the_members_secret_whatever_anonymous_access_allows()
+    {
+        await using var cluster = await TestCluster.StartAsync(
+            [1],
+            $$"""
+            {{Secret}}
+            firecloud { cluster = off, anonymous-access = admin }
+            akka.remote.firecloud-udp.client-secrets = ["{{TestSecrets.Clients}}"]
+            akka.remote.firecloud-udp.client-paths = ["/user/firecloud/clients", "/user/firecloud/master"]
+            """
+        );
+        var (node, timeout) = (cluster.NameOf(0), TimeSpan.FromSeconds(10));
+        foreach (var (secret, isDenied) in new[] { (TestSecrets.Clients, true), (TestSecrets.Members, false) })
+        {
+            await using var client = await FirecloudClient.ConnectAsync([node], new FirecloudClientOptions { Secret = secret });
+            Assert.True((await client.PutAsync("k", "v")).IsDone);
+            AdminReply[] replies =
+            [
+                await client.Nodes.OrderAsync(node, AdminOrder.Bootstrap, timeout),
+                await client.Nodes.OrderAsync(node, new MemberRequest(MemberOrder.Remove, "127.0.0.1:1", ""), timeout),
+            ];
+            Assert.All(replies, r => Assert.Equal(isDenied, r.Message.Contains("members' secret", StringComparison.Ordinal)));
+        }
+    }
+
+    [Fact]
+    public async Task Derived_client_secret_is_rejected_after_the_last_named_secret_is_revoked()
+    {
+        const string Named = $"akka.remote.firecloud-udp.client-secrets = [{{ name = web, secret = \"{TestSecrets.Clients}\" }}]";
+        await using var cluster = await TestCluster.StartAsync([1], $"{Secret}firecloud.cluster = off\n{Named}");
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0, "akka.remote.firecloud-udp.client-secrets = []");
+        await cluster.UntilAsync(0, status => status.Serving);
+        await using var member = Connect(TestSecrets.Members);
+        Assert.True((await member.PutAsync("k", "v", timeout: TimeSpan.FromSeconds(30))).IsDone);
+        await using var derived = Connect(Secrets.ForClients(TestSecrets.Members));
+        Assert.False((await derived.GetAsync("k", TimeSpan.FromSeconds(1))).IsDone);
+        await cluster.UntilAsync(0, status => status.Counters["datagramsWrongKey"] > 0);
+
+        FirecloudClient Connect(string secret) =>
+            FirecloudClient.Create([cluster.NameOf(0)], new FirecloudClientOptions { Secret = secret });
+    }
+
+    private static bool Includes(string level, string needed) => Array.IndexOf(Levels, level) >= Array.IndexOf(Levels, needed);
+
+    private static bool ExplainsRemedy(string denial) =>
+        denial.Contains("firecloud.resp.users", StringComparison.Ordinal)
+        && denial.Contains("firecloud.anonymous-access", StringComparison.Ordinal);
+
+    private static async Task<string?> RespDenialAsync(int port, string? user, string commands)
+    {
+        await using var client = await RespTestClient.ConnectAsync(port);
+        await client.AskAsync(user is null ? ["HELLO", "3"] : new[] { "HELLO", "3", "AUTH", user, Password });
+        var replies = await client.PipelineAsync([.. commands.Split(';').Select(c => c.Split(' '))]);
+        Assert.DoesNotContain("closed", replies);
+        return replies.FirstOrDefault(r => r.Split(' ')[0] is "-NOAUTH" or "-NOPERM");
+    }
+
+    private static async Task<string?> HttpDenialAsync(HttpClient http, string? user, string method, string path)
+    {
+        using var request = new HttpRequestMessage(new HttpMethod(method), path);
+        request.Headers.Add(WebAccess.ChangeHeader, "1");
+        if (method is "PUT" or "POST")
+            request.Content = new StringContent("{\"order\":\"abort\"}");
+        if (user is not null)
+        {
+            var encoded = Convert.ToBase64String(Encoding.UTF8.GetBytes($"{user}:{Password}"));
+            request.Headers.Authorization = new AuthenticationHeaderValue("Basic", encoded);
+        }
+        using var response = await http.SendAsync(request, HttpCompletionOption.ResponseHeadersRead);
+        Assert.True((int)response.StatusCode < 500, $"{method} {path}: {response.StatusCode}");
+        return response.StatusCode is HttpStatusCode.Unauthorized or HttpStatusCode.Forbidden
+            ? await response.Content.ReadAsStringAsync()
+            : null;
+    }
+}

@@ -1,0 +1,221 @@
+using System.Text.RegularExpressions;
+using Akka.Configuration;
+using Akka.Configuration.Hocon;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Settings;
+using Firecloud.Tests.Transport.Sealing;
+using Firecloud.Transport;
+using Xunit;
+
+namespace Firecloud.Tests.Settings;
+
+/// <summary>Gives every setting in the reference configurations values of the wrong type.</summary>
+public sealed partial class SettingTypesTests : IDisposable
+{
+    private const string Udp = UdpSettings.Section;
+    private const string Marker = "zebra";
+
+    private static readonly Config Minimal = ConfigurationFactory.ParseString(
+        "firecloud { members = [\"127.0.0.1:1\"], votes = [1], node = 0 }"
+    );
+
+    private static readonly List<(string Path, HoconValue Value)> Settings =
+    [
+        .. UnknownKeys.Leaves(NodeSettings.Reference, "firecloud"),
+        .. UnknownKeys.Leaves(UdpTransport.DefaultConfig(), Udp),
+    ];
+
+    private static readonly string[] Sensitive = ["firecloud.resp.users", $"{Udp}.secrets", $"{Udp}.client-secrets"];
+
+    private readonly string _file = Path.GetTempFileName();
+
+    public void Dispose() => File.Delete(_file);
+
+    [Fact]
+    public void Start_fails_for_every_setting_with_a_wrong_type_in_a_file() =>
+        AssertAllRejected(HoconCases(), (path, value) => Start(ReadFile($"{path} = {value}\n")));
+
+    [Fact]
+    public void SystemConfig_fails_for_every_setting_with_a_wrong_type_in_an_embedded_node() =>
+        AssertAllRejected(HoconCases(), (path, value) => Start(ConfigurationFactory.ParseString($"{path} = {value}\n")));
+
+    [Fact]
+    public void UdpSettings_fails_for_every_setting_with_a_wrong_type_in_a_client() =>
+        AssertAllRejected(HoconCases().Where(c => c.Path.StartsWith($"{Udp}.", StringComparison.Ordinal)), (path, value) =>
+            _ = new UdpSettings(
+                ConfigurationFactory.ParseString($"{path} = {value}\n").WithFallback(AkkaOverUdp.Config).GetConfig(Udp)
+            )
+        );
+
+    [Fact]
+    public void Start_fails_for_every_setting_with_a_wrong_type_in_the_environment() =>
+        AssertAllRejected(EnvironmentCases(), (path, value) => Start(ReadVariable(path, value)));
+
+    [Theory]
+    [InlineData("firecloud.resp.users")]
+    [InlineData("firecloud.resp.tls.certificate")]
+    [InlineData("firecloud.resp.tls.key")]
+    [InlineData("firecloud.resp.tls.client-ca")]
+    [InlineData("firecloud.resp.tls.client-crl")]
+    [InlineData(Udp + ".secrets")]
+    [InlineData(Udp + ".client-secrets")]
+    [InlineData(Udp + ".client-paths")]
+    public void EnvironmentSettings_rejects_an_empty_variable_that_would_clear_a_security_setting(string path)
+    {
+        foreach (var value in new[] { "", " " })
+        {
+            var error = Assert.Throws<ConfigurationException>(() => ReadVariable(path, value));
+            Assert.Contains($"{path} is empty", error.Message, StringComparison.Ordinal);
+        }
+    }
+
+    [Theory]
+    [InlineData("akka.remote.untrusted-mode = [on]", "akka.remote.untrusted-mode = [on]")]
+    [InlineData("akka.remote.trusted-selection-paths = all", "akka.remote.trusted-selection-paths = all")]
+    [InlineData("firecloud.resp.users += \"a b read\"", "is not a setting")]
+    [InlineData("firecloud.resp { users = }", "firecloud.resp.users = ")]
+    [InlineData("mine = text\nfirecloud.resp.users = ${mine}", "expected a list")]
+    [InlineData(
+        Udp
+            + ".secrets = [\""
+            + TestSecrets.Members
+            + "\"]\n"
+            + Udp
+            + ".client-secrets = [\""
+            + TestSecrets.Clients
+            + "\"]\n"
+            + Udp
+            + ".client-paths = []",
+        "client-paths = []"
+    )]
+    [InlineData(
+        Udp
+            + " { secrets = [\""
+            + TestSecrets.Members
+            + "\"], client-secrets = [\""
+            + TestSecrets.Clients
+            + "\"], derived-client-secret = on }",
+        "derived-client-secret = on"
+    )]
+    public void Start_fails_for_a_file_that_would_weaken_security(string text, string expected)
+    {
+        var error = Assert.Throws<ConfigurationException>(() => Start(ReadFile(text)));
+        Assert.Contains(expected, error.Message, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void HoconText_rejects_an_unquoted_list_item_with_a_colon()
+    {
+        var error = Assert.Throws<ConfigurationException>(() => HoconText.Check("a.conf", "users = [app pbkdf2:1:x write]"));
+        Assert.Contains("double quotes", error.Message, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("")]
+    [InlineData("client-secrets = []")]
+    [InlineData("client-secrets = [\n  # { name = web, secret = \"file:/etc/firecloud/web\" }\n]")]
+    public void UdpSettings_accepts_no_client_secret_unless_one_is_configured(string setting)
+    {
+        var config = Start(ReadFile($"{Udp} {{\nsecrets = [\"{TestSecrets.Members}\"]\n{setting}\n}}"));
+        Assert.Empty(new UdpSettings(config.GetConfig(Udp)).Ring!.Clients);
+    }
+
+    [Fact]
+    public void Start_accepts_substitutions_and_list_concatenation()
+    {
+        var config = Start(
+            ReadFile("one = [\"127.0.0.1:1\"]\nfirecloud { members = ${one} [\"127.0.0.1:2\", ] , votes = [ 1, 1 ] }")
+        );
+        Assert.Equal(2, NodeSettings.From(config).Configuration.Members.Count);
+    }
+
+    private static IEnumerable<(string Path, string Value)> HoconCases()
+    {
+        foreach (var (path, value) in Settings)
+        {
+            string[] wrong = value.IsString()
+                ? [$"[{Marker}]", "[]", $"[[{Marker}]]"]
+                : [Marker, "\"\"", "off", $"[[{Marker}]]", "[[]]", "[null]", $"[] {Marker}"];
+            foreach (var each in wrong.Concat(["null", "{}", "{ a = 1 }"]).Concat(WrongContent(path, value)))
+                yield return (path, each);
+        }
+        foreach (var section in Sections())
+        {
+            foreach (var each in new[] { Marker, "off", "null", "[]", "[{ a = 1 }]" })
+                yield return (section, each);
+        }
+    }
+
+    private static IEnumerable<(string Path, string Value)> EnvironmentCases()
+    {
+        foreach (var (path, value) in Settings)
+        {
+            string[] wrong = value.IsString() ? ["null"] : ["null", $"[[{Marker}]]", "[null]", "{ a = 1 }"];
+            foreach (var each in wrong.Concat(WrongContent(path, value)))
+                yield return (path, each);
+            yield return ($"{path}.a", "1");
+            if (value.IsString())
+                yield return ($"{path}.0", Marker);
+        }
+        foreach (var section in Sections().Where(s => s.Contains('.', StringComparison.Ordinal)))
+            yield return (section, Marker);
+    }
+
+    // These values have the right shape, but are not a boolean, number, size or duration.
+    private static string[] WrongContent(string path, HoconValue value) =>
+        path.EndsWith("serializers", StringComparison.Ordinal) || path == "firecloud.votes" ? [$"[{Marker}]"]
+        : !value.IsString() ? []
+        : value.GetString() is "on" or "off" or "auto" ? [Marker, "1", "\"\""]
+        : Quantity().IsMatch(value.GetString()) ? [Marker, "on", "NaN", "\"\""]
+        : [];
+
+    private static IEnumerable<string> Sections() =>
+        Settings
+            .SelectMany(s => Enumerable.Range(0, s.Path.Length).Where(i => s.Path[i] == '.').Select(i => s.Path[..i]))
+            .Distinct();
+
+    private static void AssertAllRejected(IEnumerable<(string Path, string Value)> cases, Action<string, string> start)
+    {
+        var (count, failures) = (0, new List<string>());
+        foreach (var (path, value) in cases)
+        {
+            count++;
+            var setting =
+                path.EndsWith(".a", StringComparison.Ordinal) || path.EndsWith(".0", StringComparison.Ordinal)
+                    ? path[..^2]
+                    : path;
+            var error = Record.Exception(() => start(path, value));
+            var showsValue = value.Contains(Marker, StringComparison.Ordinal) && !Sensitive.Contains(setting);
+            if (
+                error is not ConfigurationException
+                || !error.Message.Contains($"{setting} = ", StringComparison.Ordinal)
+                || error.Message.Contains(Marker, StringComparison.Ordinal) != showsValue
+                || !Expectation().IsMatch(error.Message)
+            )
+                failures.Add($"{path} = {value} -> {error?.Message ?? "accepted"}");
+        }
+        Assert.True(count > 300, $"Only {count} cases were generated.");
+        Assert.True(failures.Count == 0, $"{failures.Count} of {count} cases failed:\n{string.Join('\n', failures.Take(12))}");
+    }
+
+    private static Config Start(Config user) => FirecloudNode.SystemConfig(user.WithFallback(Minimal));
+
+    private static Config ReadVariable(string path, string value)
+    {
+        var name = path.ToUpperInvariant().Replace(".", "__", StringComparison.Ordinal).Replace('-', '_');
+        return SettingsLayer.Join(EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
+    }
+
+    private Config ReadFile(string text)
+    {
+        File.WriteAllText(_file, text);
+        return ConfigFiles.Read(_file);
+    }
+
+    [GeneratedRegex(@"^-?\d+( \w+)?$")]
+    private static partial Regex Quantity();
+
+    [GeneratedRegex("expected (a|on or off)|give (a|on or off)|must be|write auto")]
+    private static partial Regex Expectation();
+}
