@@ -1,4 +1,3 @@
-using Firecloud.Client.Backup;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 
@@ -13,8 +12,11 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
 
-    private readonly Queue<string> _nodes = new();
-    private string _why = "";
+    private readonly HashSet<string> _failed = []; // in the current pass over the members
+    private string? _node;
+
+    /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
+    public string LastError { get; private set; } = "";
 
     /// <summary>Asks until a node answers.</summary>
     /// <param name="question">The question.</param>
@@ -23,47 +25,58 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
     /// <exception cref="FirecloudException">None did.</exception>
     public async Task<T> AskAsync<T>(object question, TimeSpan patience, CancellationToken stop)
     {
-        for (var clock = System.Diagnostics.Stopwatch.StartNew(); ; _nodes.TryDequeue(out _))
+        var clock = System.Diagnostics.Stopwatch.StartNew();
+        while (client.IsOpen)
         {
-            if (!client.IsOpen)
-                throw new FirecloudException("The client was closed.");
             try
             {
-                if (_nodes.Count == 0)
-                    await FindAsync(question, stop).ConfigureAwait(false);
+                _node ??= await PickAsync(question, stop).ConfigureAwait(false);
                 var asking = question is WatchQuestion watch
-                    ? client.Watches.AskAsync(_nodes.Peek(), watch, answerTime, stop)
-                    : client.Nodes.AskAsync(_nodes.Peek(), ActorNames.Clients, question, answerTime, stop);
+                    ? client.Watches.AskAsync(_node, watch, answerTime, stop)
+                    : client.Nodes.AskAsync(_node, ActorNames.Clients, question, answerTime, stop);
                 var answer = await asking.ConfigureAwait(false);
                 if (answer is T expected)
                 {
-                    (_why, client.Nodes.Preferred) = ("", _nodes.Peek());
+                    (LastError, client.Nodes.Preferred) = ("", _node);
+                    _failed.Clear();
                     return expected;
                 }
-                _why = (answer as AdminReply)?.Message ?? $"{_nodes.Peek()} gave another answer; is it of another version?";
+                LastError = $"{_node}: {(answer as AdminReply)?.Message ?? "Unexpected response; check the node's version."}";
             }
-            catch (FirecloudException e) when (client.IsOpen)
+            catch (Exception e) when (e is FirecloudException || !(client.IsOpen || stop.IsCancellationRequested))
             {
-                _why = e.Message;
+                LastError = e.Message;
             }
-            if (_nodes.TryPeek(out var failed) && client.Nodes.Preferred == failed)
-                client.Nodes.Preferred = null;
             if (clock.Elapsed > patience)
-                throw new FirecloudException($"No node answers this. {_why}");
+                throw new FirecloudException($"No node answers this. {LastError}");
+            await SkipNodeAsync(stop).ConfigureAwait(false);
         }
+        throw new FirecloudException("The client was closed.");
     }
 
-    private async Task FindAsync(object question, CancellationToken stop)
+    // The members are read again for every attempt, so that a long-running watch follows membership changes.
+    private async Task<string> PickAsync(object request, CancellationToken stop)
     {
-        if (_why.Length > 0)
-            await Task.Delay(Pause, stop).ConfigureAwait(false);
-        var view = await ClusterView.AskAsync(client, stop).ConfigureAwait(false);
-        if (question is WatchQuestion { Prefix.Length: var length } && length > view.Limits.Key)
-            throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {view.Limits.Key}.");
-        var nodes = view.Configuration.Members.Where(m => m != Member.Nobody).Select(m => $"{m}").ToArray();
-        Random.Shared.Shuffle(nodes);
-        var preferred = client.Nodes.Preferred ??= nodes[0];
-        foreach (var node in nodes.OrderBy(n => n != preferred))
-            _nodes.Enqueue(node);
+        var (nodes, limits) = await client.Nodes.MembershipAsync(answerTime, stop).ConfigureAwait(false);
+        if (request is WatchQuestion { Prefix.Length: var length } && limits is { Key: var max } && length > max)
+            throw new ArgumentException($"The key or prefix has {length} bytes; keys have at most {max}.");
+        var preferred = client.Nodes.Preferred;
+        return nodes.OrderBy(_failed.Contains).ThenBy(n => n != preferred).First();
+    }
+
+    private async Task SkipNodeAsync(CancellationToken stop)
+    {
+        var failed = _node;
+        _node = null;
+        if (failed is not null)
+        {
+            _failed.Add(failed);
+            if (client.Nodes.Preferred == failed)
+                client.Nodes.Preferred = null;
+            if (!_failed.IsSupersetOf(client.Nodes.Contacts))
+                return;
+        }
+        _failed.Clear();
+        await Task.Delay(Pause, stop).ConfigureAwait(false);
     }
 }

@@ -20,6 +20,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly IReadOnlyList<Member> _contacts;
     private readonly string _systemName;
     private readonly TaskCompletionSource _connected;
+    private readonly Action<Membership> _publish;
     private readonly GatewayLimits _limits;
     private readonly ulong _client = RandomId.Draw();
     private readonly List<(PendingRequest Request, long DeadlineMs)> _waiting = [];
@@ -41,9 +42,15 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private int _greetings;
     private bool _flushing;
 
-    public ClientActor(IReadOnlyList<Member> contacts, string systemName, GatewayLimits limits, TaskCompletionSource connected)
+    public ClientActor(
+        IReadOnlyList<Member> contacts,
+        string systemName,
+        GatewayLimits limits,
+        TaskCompletionSource connected,
+        Action<Membership> publish
+    )
     {
-        (_contacts, _systemName, _limits, _connected) = (contacts, systemName, limits, connected);
+        (_contacts, _systemName, _limits, _connected, _publish) = (contacts, systemName, limits, connected, publish);
     }
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -304,7 +311,16 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     {
         _settling = Settling();
         _gateway!.SetReachable(Serving != 0 ? Serving : _links.Reachable, _links.Suspected | _settling);
+        _publish(Membership.Of(MembersByHealth().Select(m => _configuration!.Members[m]), _sizes));
     }
+
+    // Each client breaks ties differently, which spreads watches and scans over the members.
+    private IEnumerable<int> MembersByHealth() =>
+        Enumerable
+            .Range(0, _nodes.Length)
+            .OrderByDescending(m => Serving >> m & 1)
+            .ThenBy(m => _links.Suspected >> m & 1)
+            .ThenBy(m => HashCode.Combine(_client, m));
 
     private uint Settling() => _newcomers.Among(Serving, _links.Suspected, _configuration!.Votes, NowMs);
 
@@ -326,8 +342,12 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 Greet(Remote(contact));
             return;
         }
-        // One that is gone may be no member any more: the others know.
-        var isAnyAway = Serving != _configuration!.Votes.AllMembers && ++_greetings % AskAllEvery == 0;
+        var isDue = ++_greetings % AskAllEvery == 0;
+        // An idle client sees no ballots, so it polls one member at a time to learn of added members.
+        if (isDue)
+            Greet(_nodes[_greetings / AskAllEvery % _nodes.Length]);
+        // An unreachable member may have been removed, which only the other members can report.
+        var isAnyAway = Serving != _configuration!.Votes.AllMembers && isDue;
         var isBehind = isAnyAway || _askedAfterEpoch > _configuration.Epoch;
         for (var member = 0; member < _nodes.Length; member++)
             if ((isBehind || (Serving >> member & 1) == 0) && !_nodes[member].IsNobody())

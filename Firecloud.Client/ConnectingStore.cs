@@ -33,7 +33,7 @@ internal sealed class ConnectingStore : IStore
 
     public Task<ActorSystem> Started { get; }
 
-    public IReadOnlyList<string> Contacts => [.. _nodes.Select(n => n.ToString())];
+    public Membership Membership => _ready?.Membership ?? Membership.Of(_nodes);
 
     public void Submit(PendingRequest request)
     {

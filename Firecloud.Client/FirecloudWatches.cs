@@ -48,20 +48,31 @@ public sealed record WatchOptions
     /// <summary>A <see cref="WatchEvent.Token"/>: what has changed since is told, or a <see cref="WatchEventKind.Gap"/>.</summary>
     public string? ResumeAfter { get; init; }
 
-    /// <summary>The watch fails when no node has answered for so long.</summary>
-    internal TimeSpan Patience { get; init; } = TimeSpan.MaxValue;
+    /// <summary>Called with an error message every 6 s while the watch is stalled. An exception ends the watch.</summary>
+    internal Action<string>? OnStall { get; init; }
+
+    /// <summary>Called after each response from a node, which arrives at least every 3 s even if no key has changed.</summary>
+    internal Func<Task>? OnProgress { get; init; }
+
+    /// <summary>An <see cref="OnStall"/> handler that ends the watch with a <see cref="FirecloudException"/>.</summary>
+    internal static void FailOnStall(string message) => throw new FirecloudException(message);
 }
 
 /// <summary>Watches keys.</summary>
 /// <remarks>
 /// Every change is told, or a gap; of changes that follow each other quickly perhaps only the last one. A key's states come in
 /// their order, and one may come twice. Whoever needs a value that is still there reads it.
+/// A watch that no node has served for 6 s is stalled. It keeps retrying, and the client reports the stall to
+/// <see cref="FirecloudClientOptions.Log"/> and to the health check.
 /// </remarks>
 public static class FirecloudWatches
 {
     private const int ReadAtOnce = 256;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4); // a node says something within three seconds
+
+    // This token covers no change log, so a caller that stops between Gap and Current receives the gap again when it resumes.
+    private static readonly string GapToken = WatchTokens.Print(new WatchToken([]));
 
     /// <summary>
     /// Tells the keys that begin with a prefix, then each change. It goes on at other nodes by itself, for ever.
@@ -103,27 +114,44 @@ public static class FirecloudWatches
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        options ??= new WatchOptions();
-        var nodes = new AnyNode(client, AnswerTime);
+        // A watch that fails on a stall leaves its last step in flight.
+        using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        try
+        {
+            await foreach (var next in EventsAsync(client, what, options ?? new WatchOptions(), stop.Token).ConfigureAwait(false))
+                yield return next;
+        }
+        finally
+        {
+            await stop.CancelAsync().ConfigureAwait(false);
+        }
+    }
+
+    private static async IAsyncEnumerable<WatchEvent> EventsAsync(
+        FirecloudClient client,
+        WatchQuestion what,
+        WatchOptions options,
+        [EnumeratorCancellation] CancellationToken cancellationToken
+    )
+    {
+        var (nodes, monitor) = (new AnyNode(client, AnswerTime), new StallMonitor(client, what, options.OnStall));
         var reader = new WatchReader(what with { Token = WatchTokens.Parse(options.ResumeAfter) });
         for (var isFirst = options.ResumeAfter is null; ; isFirst = false)
         {
-            var answer = await nodes
-                .AskAsync<WatchAnswer>(reader.Question, options.Patience, cancellationToken)
+            var answer = await RequestAsync<WatchAnswer>(nodes, monitor, reader.Question, cancellationToken)
                 .ConfigureAwait(false);
             var (news, toRead) = reader.Take(answer, NowMs);
-            if (answer is { Begins: false, States.Count: 0 })
-                continue; // a sign of life
-            var token = answer.Token is null ? null : WatchTokens.Print(answer.Token);
+            var isHeartbeat = answer is { Begins: false, States.Count: 0 };
+            var token = isHeartbeat || answer.Token is null ? null : WatchTokens.Print(answer.Token);
             if (reader.MustList(answer))
             {
                 if (!isFirst)
-                    yield return new WatchEvent(WatchEventKind.Gap, default, null);
+                    yield return new WatchEvent(WatchEventKind.Gap, default, null) { Token = GapToken };
                 if (!options.OnlyChanges)
                 {
                     var all = what.IsOneKey
-                        ? ReadAsync(client, [new Key(what.Prefix)], cancellationToken)
-                        : ListAsync(client, nodes, reader, cancellationToken);
+                        ? ReadAsync(client, monitor, [new Key(what.Prefix)], cancellationToken)
+                        : ListAsync(client, nodes, monitor, reader, cancellationToken);
                     await foreach (var (key, result) in all.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
@@ -134,15 +162,20 @@ public static class FirecloudWatches
                 yield return new WatchEvent(WatchEventKind.Current, default, null) { Token = token };
             }
             var events = news.Select(EventOf).ToList();
-            await foreach (var (key, result) in ReadAsync(client, toRead, cancellationToken).ConfigureAwait(false))
+            await foreach (var (key, result) in ReadAsync(client, monitor, toRead, cancellationToken).ConfigureAwait(false))
             {
                 reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, NowMs);
                 events.Add(EventOf(key, result));
             }
             for (var i = 0; i < events.Count; i++)
                 yield return i + 1 < events.Count ? events[i] : events[i] with { Token = token };
+            if (options.OnProgress is { } onProgress)
+                await onProgress().ConfigureAwait(false);
         }
     }
+
+    private static Task<T> RequestAsync<T>(AnyNode nodes, StallMonitor monitor, object request, CancellationToken stop) =>
+        monitor.WaitAsync(nodes.AskAsync<T>(request, TimeSpan.MaxValue, stop), () => nodes.LastError);
 
     private static long NowMs => Environment.TickCount64;
 
@@ -165,6 +198,7 @@ public static class FirecloudWatches
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ListAsync(
         FirecloudClient client,
         AnyNode nodes,
+        StallMonitor monitor,
         WatchReader reader,
         [EnumeratorCancellation] CancellationToken stop
     )
@@ -172,8 +206,8 @@ public static class FirecloudWatches
         for (var cursor = 0L; ; )
         {
             var question = new KeysQuestion(cursor, ReadAtOnce, reader.Question.Prefix);
-            var page = await nodes.AskAsync<KeysAnswer>(question, TimeSpan.MaxValue, stop).ConfigureAwait(false);
-            await foreach (var read in ReadAsync(client, page.Keys, stop).ConfigureAwait(false))
+            var page = await RequestAsync<KeysAnswer>(nodes, monitor, question, stop).ConfigureAwait(false);
+            await foreach (var read in ReadAsync(client, monitor, page.Keys, stop).ConfigureAwait(false))
                 yield return read;
             cursor = page.Cursor;
             if (cursor == 0)
@@ -184,30 +218,39 @@ public static class FirecloudWatches
     // A key that can't be read now will be: a watch does not end because members are away.
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ReadAsync(
         FirecloudClient client,
+        StallMonitor monitor,
         IReadOnlyList<Key> keys,
         [EnumeratorCancellation] CancellationToken stop
     )
     {
+        var lastError = "";
         foreach (var part in keys.Chunk(ReadAtOnce))
         {
-            for (var left = part; left.Length > 0; )
+            foreach (var read in await monitor.WaitAsync(ReadAllAsync(part), () => lastError).ConfigureAwait(false))
+                yield return read;
+        }
+
+        async Task<List<(Key Key, OperationResult Result)>> ReadAllAsync(Key[] left)
+        {
+            var done = new List<(Key Key, OperationResult Result)>();
+            while (true)
             {
                 (StoreKey, Operation)[] gets = [.. left.Select(k => ((StoreKey)k.Bytes, FirecloudClient.Get))];
                 var results = await client.RunAsync(gets, null, stop).ConfigureAwait(false);
                 stop.ThrowIfCancellationRequested();
                 if (!client.IsOpen)
                     throw new FirecloudException("The client was closed.");
-                for (var i = 0; i < left.Length; i++)
-                {
-                    if (results[i].Kind == ResultKind.Done)
-                        yield return (left[i], results[i]);
-                }
-                left =
-                [
-                    .. left.Where((_, i) => results[i] is { Kind: not ResultKind.Done, Reason: not RefusalReason.BadRequest }),
-                ];
-                if (left.Length > 0)
-                    await Task.Delay(Pause, stop).ConfigureAwait(false);
+                var reads = left.Zip(results).ToArray();
+                done.AddRange(reads.Where(r => r.Second.Kind == ResultKind.Done));
+                var failed = Array.FindAll(
+                    reads,
+                    r => r.Second is { Kind: not ResultKind.Done, Reason: not RefusalReason.BadRequest }
+                );
+                if (failed.Length == 0)
+                    return done;
+                left = [.. failed.Select(r => r.First)];
+                lastError = $"A key cannot be read. {failed[0].Second.Message}";
+                await Task.Delay(Pause, stop).ConfigureAwait(false);
             }
         }
     }

@@ -16,8 +16,8 @@ internal interface IStore : IAsyncDisposable
 
     void Cancel(PendingRequest request);
 
-    /// <summary>host:port of the nodes that are known from the start.</summary>
-    IReadOnlyList<string> Contacts { get; }
+    /// <summary>The nodes that are known now.</summary>
+    Membership Membership { get; }
 
     /// <summary>Operations submitted from now on get versions above this one.</summary>
     void RaiseFloors(EntryVersion floor);

@@ -9,6 +9,8 @@ namespace Firecloud.Client;
 /// <param name="lease">How long it lasts without a renewal.</param>
 internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 {
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
+
     private bool _isDoubtful; // something may have taken it in this name without our knowing
 
     public TimeSpan Lease { get; } = lease;
@@ -67,6 +69,12 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                 continue; // a renewal
             // What is told may be from before the lock was taken: only a get says what is now.
             var now = await client.RunAsync(key, Operation.Get, Patience, stop).ConfigureAwait(false);
+            // The watch reports a removal only once, so a failed read must be retried.
+            while (now.Kind != ResultKind.Done && client.IsOpen)
+            {
+                await Task.Delay(RetryDelay, stop).ConfigureAwait(false);
+                now = await client.RunAsync(key, Operation.Get, Patience, stop).ConfigureAwait(false);
+            }
             if (now.Kind == ResultKind.Done && !now.Value.AsSpan().SequenceEqual(holder))
                 return;
         }

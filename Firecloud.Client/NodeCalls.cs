@@ -11,11 +11,28 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
     // Of whatever cluster: checks ranges against the largest that there may be.
     private static readonly Codec AnyCluster = new(Votes.MaxMembers, 65536);
 
-    /// <summary>host:port of the nodes that the client was given.</summary>
-    public IReadOnlyList<string> Contacts => store.Contacts;
+    /// <summary>The current members as host:port, healthy ones first. Until a node has responded, these are the seeds.</summary>
+    public IReadOnlyList<string> Contacts => store.Membership.Nodes;
 
     /// <summary>host:port of the node that <see cref="AnyNode"/> asks first, so that watches meet there; any thread.</summary>
     public string? Preferred { get; set; }
+
+    /// <summary>Waits until the client has learned the members, and returns them.</summary>
+    /// <exception cref="FirecloudException">No seed responded in time.</exception>
+    public async Task<Membership> MembershipAsync(TimeSpan timeout, CancellationToken cancellationToken)
+    {
+        await store.ConnectedAsync(timeout, cancellationToken).ConfigureAwait(false);
+        return store.Membership;
+    }
+
+    /// <summary>Writes an error to <see cref="FirecloudClientOptions.Log"/>, or else to standard error.</summary>
+    public void Log(string message, Exception? cause = null)
+    {
+        if (options.Log is { } log)
+            log(message, cause);
+        else
+            Console.Error.WriteLine($"Firecloud: {message}");
+    }
 
     /// <inheritdoc cref="FirecloudClient.StatusAsync"/>
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>

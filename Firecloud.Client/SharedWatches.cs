@@ -1,3 +1,4 @@
+using System.Collections.Concurrent;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 
@@ -13,6 +14,9 @@ internal sealed class SharedWatches(NodeCalls nodes)
 
     /// <summary>One for each lock that is watched: a client may hold more locks than a node watches keys.</summary>
     public SemaphoreSlim LockPlaces { get; } = new(MostLocks);
+
+    /// <summary>The watches that are stalled now, each with a message for the health check.</summary>
+    public ConcurrentDictionary<StallMonitor, string> Stalled { get; } = [];
 
     /// <summary>Asks a node. Watches that have come equally far there wait for one answer.</summary>
     /// <inheritdoc cref="NodeCalls.AskAsync"/>

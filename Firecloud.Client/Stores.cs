@@ -19,7 +19,7 @@ internal sealed class LocalStore(ActorSystem system, ILocalGateway node) : IStor
 
     public void Cancel(PendingRequest request) => node.Cancel(request);
 
-    public IReadOnlyList<string> Contacts => [node.Address.ToString()];
+    public Membership Membership => Membership.Of([node.Address, .. node.Configuration.Members], node.Limits);
 
     public void RaiseFloors(EntryVersion floor) => node.RaiseFloors(floor);
 
@@ -42,13 +42,18 @@ internal sealed class RemoteStore : IStore
     private readonly IActorRef _actor;
     private readonly TaskCompletionSource _connected = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly IReadOnlyList<Member> _nodes;
+    private volatile Membership _membership;
 
     public RemoteStore(ActorSystem system, IReadOnlyList<Member> nodes, FirecloudClientOptions options)
     {
         (_nodes, Started) = (nodes, Task.FromResult(system));
         var limits = FirecloudClientOptions.GatewayLimits with { QuorumGraceMs = (int)options.QuorumGrace.TotalMilliseconds };
+        _membership = Membership.Of(nodes);
+        Action<Membership> publish = membership => _membership = membership;
         _actor = system.ActorOf(
-            Props.Create(() => new ClientActor(nodes, options.NodeSystemName, limits, _connected)).WithDispatcher(FrameWays.Lane)
+            Props
+                .Create(() => new ClientActor(nodes, options.NodeSystemName, limits, _connected, publish))
+                .WithDispatcher(FrameWays.Lane)
         );
     }
 
@@ -60,7 +65,7 @@ internal sealed class RemoteStore : IStore
 
     public void Cancel(PendingRequest request) => _actor.Tell(new CancelRequest(request), ActorRefs.NoSender);
 
-    public IReadOnlyList<string> Contacts => [.. _nodes.Select(n => n.ToString())];
+    public Membership Membership => _membership;
 
     public void RaiseFloors(EntryVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 

@@ -12,15 +12,35 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
 {
     public IConfigurationProvider Build(IConfigurationBuilder builder) => new Provider(options, prefix, patience);
 
+    /// <summary>Returns an error message for each Firecloud source of a configuration that does not reload now.</summary>
+    public static IEnumerable<string> ErrorsOf(IConfiguration? configuration) =>
+        ((configuration as IConfigurationRoot)?.Providers ?? []).SelectMany(provider =>
+            provider switch
+            {
+                Provider own => own.Errors,
+                ChainedConfigurationProvider chained => ErrorsOf(chained.Configuration),
+                _ => [],
+            }
+        );
+
     private sealed class Provider(FirecloudOptions options, string prefix, TimeSpan patience) : ConfigurationProvider, IDisposable
     {
         private readonly CancellationTokenSource _ends = new();
         private readonly ManualResetEventSlim _isKnown = new();
-        private Task? _watching;
+        private volatile FirecloudClient? _client;
+        private volatile string? _failure;
+
+        public IEnumerable<string> Errors => _failure is { } failure ? [failure] : _client?.Watches.Stalled.Values ?? [];
 
         public override void Load()
         {
-            _watching ??= Task.Run(WatchAsync);
+            if (_client is null)
+            {
+                // Invalid options throw here, so that the application does not run without its settings unnoticed.
+                var (client, stop) = (options.Connect(null), _ends.Token);
+                _client = client;
+                _ = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
+            }
             _isKnown.Wait(patience);
         }
 
@@ -43,13 +63,12 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             }
         }
 
-        private async Task WatchAsync()
+        private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
-            await using var client = options.Connect(null);
             var (data, isWhole) = (new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase), false);
             try
             {
-                await foreach (var told in client.WatchAsync(prefix, cancellationToken: _ends.Token).ConfigureAwait(false))
+                await foreach (var told in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))
                 {
                     switch (told.Kind)
                     {
@@ -73,9 +92,22 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                     TellApplication();
                 }
             }
-            catch (OperationCanceledException)
+            catch (OperationCanceledException) when (stop.IsCancellationRequested)
             {
                 // The application ends.
+            }
+#pragma warning disable CA1031 // No caller awaits this task, so every failure must be reported here.
+            catch (Exception e)
+#pragma warning restore CA1031
+            {
+                var failure = $"The configuration '{prefix}' is no longer reloaded. {e.Message}";
+                _failure = failure;
+                client.Nodes.Log(failure, e);
+                _isKnown.Set();
+            }
+            finally
+            {
+                await client.DisposeAsync().ConfigureAwait(false);
             }
         }
     }

@@ -1,11 +1,12 @@
 using Firecloud.Client;
 using Firecloud.Protocol;
+using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
 
 namespace Firecloud.Extensions;
 
-/// <summary>Reads a key by a quorum. That there is no such key is an answer as good as any.</summary>
-internal sealed class FirecloudHealth(FirecloudClient client) : IHealthCheck
+/// <summary>Checks that a quorum can read a key, and that no watch of the client or the configuration is stalled.</summary>
+internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? configuration) : IHealthCheck
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
 
@@ -15,7 +16,7 @@ internal sealed class FirecloudHealth(FirecloudClient client) : IHealthCheck
     ) =>
         await client.GetAsync("health", Patience, cancellationToken).ConfigureAwait(false) switch
         {
-            Done<Entry?> => HealthCheckResult.Healthy("A quorum answers."),
+            Done<Entry?> => CheckWatches(),
             Refused<Entry?> { Reason: RefusalReason.NoQuorum } no => new HealthCheckResult(
                 context.Registration.FailureStatus,
                 $"{no.Message} {no.VotesReachable} of {no.VotesNeeded} votes needed can be reached."
@@ -23,4 +24,12 @@ internal sealed class FirecloudHealth(FirecloudClient client) : IHealthCheck
             Refused<Entry?> no => new HealthCheckResult(context.Registration.FailureStatus, no.Message),
             var unknown => new HealthCheckResult(context.Registration.FailureStatus, ((Unknown<Entry?>)unknown).Message),
         };
+
+    private HealthCheckResult CheckWatches()
+    {
+        string[] errors = [.. client.Watches.Stalled.Values, .. FirecloudConfigurationSource.ErrorsOf(configuration)];
+        return errors.Length == 0
+            ? HealthCheckResult.Healthy("A quorum answers.")
+            : HealthCheckResult.Degraded($"Watches that deliver no changes: {errors.Length}. {string.Join(" ", errors.Take(3))}");
+    }
 }

@@ -54,7 +54,7 @@ public static class FirecloudServices
     /// <summary>
     /// Lets HybridCache forget at once what another instance has changed or removed. Without it an entry is served from this
     /// process' memory until its local expiration. The whole <c>IMemoryCache</c> is emptied when the watch begins,
-    /// and after a gap.
+    /// after a gap, and every 6 s while the watch is stalled. The <c>IMemoryCache</c> must be a <c>MemoryCache</c>.
     /// </summary>
     /// <param name="services">The application's, with HybridCache and <c>AddFirecloudCache</c>.</param>
     /// <param name="prefix">The same as there.</param>
@@ -96,7 +96,10 @@ public static class FirecloudServices
             options
         ));
 
-    /// <summary>Adds a check that reads a key: it is healthy when a quorum answers.</summary>
+    /// <summary>
+    /// Adds a health check that is unhealthy if no quorum can read a key, and degraded while a watch of the client or of the
+    /// application's configuration is stalled.
+    /// </summary>
     /// <param name="builder">The application's.</param>
     /// <param name="name">The check's.</param>
     /// <param name="tags">For example "ready".</param>
@@ -106,7 +109,12 @@ public static class FirecloudServices
         IEnumerable<string>? tags = null
     ) =>
         builder.Add(
-            new HealthCheckRegistration(name, s => new FirecloudHealth(s.GetRequiredService<FirecloudClient>()), null, tags)
+            new HealthCheckRegistration(
+                name,
+                s => new FirecloudHealth(s.GetRequiredService<FirecloudClient>(), s.GetService<IConfiguration>()),
+                null,
+                tags
+            )
         );
 
     /// <summary>

@@ -10,14 +10,22 @@ namespace Firecloud.Extensions;
 /// </summary>
 internal sealed class LocalCacheInvalidation(FirecloudClient client, IMemoryCache memory, string prefix) : BackgroundService
 {
+    private readonly MemoryCache _memory =
+        memory as MemoryCache
+        ?? throw new InvalidOperationException(
+            $"AddFirecloudCacheInvalidation cannot clear a {memory.GetType()} after missed changes. Use a MemoryCache."
+        );
+
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
-        await foreach (var told in client.WatchAsync(prefix, new WatchOptions { OnlyChanges = true }, stoppingToken))
+        // Other instances may change any entry while the watch is stalled.
+        var options = new WatchOptions { OnlyChanges = true, OnStall = _ => _memory.Clear() };
+        await foreach (var told in client.WatchAsync(prefix, options, stoppingToken))
         {
             if (told.Key.Bytes is not null)
-                memory.Remove(told.Key.Text[prefix.Length..]);
-            else if (told.Kind == WatchEventKind.Current && memory is MemoryCache all)
-                all.Clear(); // any may have changed before the watch stood, or in a gap
+                _memory.Remove(told.Key.Text[prefix.Length..]);
+            else if (told.Kind == WatchEventKind.Current)
+                _memory.Clear(); // entries may have changed before the watch was established, or during a gap
         }
     }
 }

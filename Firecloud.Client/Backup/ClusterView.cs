@@ -10,34 +10,35 @@ namespace Firecloud.Client.Backup;
 internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits)
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200); // for the other nodes, after the first response
 
-    /// <summary>Asks the nodes that the client was given, one after the other.</summary>
-    /// <exception cref="FirecloudException">None answered.</exception>
+    /// <summary>Queries all known nodes and returns the newest view, because a partitioned member may hold a stale one.</summary>
+    /// <exception cref="FirecloudException">No node responded.</exception>
     public static async Task<ClusterView> AskAsync(FirecloudClient client, CancellationToken cancellationToken)
     {
-        FirecloudException? last = null;
-        foreach (var node in client.Nodes.Contacts)
+        using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
+        var responses = await Task.WhenAll(client.Nodes.Contacts.Select(QueryAsync)).ConfigureAwait(false);
+        cancellationToken.ThrowIfCancellationRequested();
+        return responses.Select(r => r.View).OfType<ClusterView>().MaxBy(v => v.Configuration.Epoch)
+            ?? throw new FirecloudException(string.Join(" ", responses.Select(r => r.Error)));
+
+        async Task<(ClusterView? View, string? Error)> QueryAsync(string node)
         {
             try
             {
-                var frame = await client
-                    .Nodes.AskFrameAsync(node, ActorNames.Clients, new ConfigurationRequest(), Patience, cancellationToken)
+                var response = await client
+                    .Nodes.AskAsync(node, ActorNames.Clients, new ConfigurationRequest(), Patience, stop.Token)
                     .ConfigureAwait(false);
-                if (
-                    new Codec(Votes.MaxMembers, 65536).Decode(frame.Bytes.Span) is ConfigurationReply reply
-                    && Read(reply) is { } view
-                )
-                    return view;
+                if (response is not ConfigurationReply reply || Read(reply) is not { } view)
+                    return (null, $"{node} returned an invalid configuration; check its version.");
+                stop.CancelAfter(Grace);
+                return (view, null);
             }
-            catch (Exception e) when (e is FirecloudException or MalformedBytesException)
+            catch (Exception e) when (e is FirecloudException or OperationCanceledException)
             {
-                last = e as FirecloudException ?? new FirecloudException($"{node}: {e.Message}", e);
+                return (null, e.Message);
             }
         }
-        throw last
-            ?? new FirecloudException(
-                $"None of {string.Join(", ", client.Nodes.Contacts)} said what the cluster is; are they of another version?"
-            );
     }
 
     private static ClusterView? Read(ConfigurationReply reply) =>

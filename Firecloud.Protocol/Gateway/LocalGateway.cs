@@ -8,6 +8,9 @@ internal interface ILocalGateway
     /// <summary>The node's own address.</summary>
     Member Address { get; }
 
+    /// <summary>The current members of the cluster.</summary>
+    Configuration Configuration { get; }
+
     /// <summary>Longest key and value.</summary>
     SizeLimits Limits { get; }
 

@@ -101,7 +101,8 @@ internal sealed class LabWatchers : IAsyncDisposable
     private async Task WatchAsync(int number)
     {
         var client = _clients[number];
-        client.Nodes.Preferred = client.Nodes.Contacts[number % client.Nodes.Contacts.Count];
+        var nodes = client.Nodes.Contacts.Order(StringComparer.Ordinal).ToArray();
+        client.Nodes.Preferred = nodes[number % nodes.Length];
         await foreach (var told in client.WatchAsync(Prefix, cancellationToken: _stopWatching.Token))
         {
             if (told.Kind == WatchEventKind.Current)

@@ -1,0 +1,48 @@
+using System.Text;
+using Firecloud.Protocol;
+
+namespace Firecloud.Client;
+
+/// <summary>Detects that one watch has stalled, and reports the stall to its owner, the log and the health check.</summary>
+/// <param name="client">The client of the watch.</param>
+/// <param name="watch">The watched key or prefix.</param>
+/// <param name="onStall">See <see cref="WatchOptions.OnStall"/>.</param>
+internal sealed class StallMonitor(FirecloudClient client, WatchQuestion watch, Action<string>? onStall)
+{
+    // This leaves time for one failover: 4 s to detect a dead node, and about 1 s to resume at the next one.
+    private static readonly TimeSpan StallTimeout = TimeSpan.FromSeconds(6);
+
+    /// <summary>Waits for a step of the watch that depends on the cluster.</summary>
+    /// <param name="step">The step, which retries until it succeeds.</param>
+    /// <param name="lastError">Returns the reason why the last attempt of the step failed.</param>
+    public async Task<T> WaitAsync<T>(Task<T> step, Func<string> lastError)
+    {
+        var stalls = 0;
+        try
+        {
+            while (true)
+            {
+                await ((Task)step).WaitAsync(StallTimeout).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+                if (step.IsCompleted)
+                    return await step.ConfigureAwait(false);
+                var message = Describe(++stalls * StallTimeout, lastError());
+                onStall?.Invoke(message);
+                client.Watches.Stalled[this] = message;
+                if (stalls == 1)
+                    client.Nodes.Log($"{message} The client keeps retrying.");
+            }
+        }
+        finally
+        {
+            if (stalls > 0)
+                client.Watches.Stalled.TryRemove(this, out _);
+        }
+    }
+
+    private string Describe(TimeSpan duration, string error)
+    {
+        var name = Encoding.UTF8.GetString(watch.Prefix).ReplaceLineEndings(" ");
+        return $"The watch of {(watch.IsOneKey ? "key" : "prefix")} '{name}' has been stalled for {duration.TotalSeconds:0} s. "
+            + (error.Length > 0 ? error : "No node has responded.");
+    }
+}

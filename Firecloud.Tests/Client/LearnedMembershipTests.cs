@@ -1,0 +1,118 @@
+// LearnedMembershipTests.cs - client features use the members that the client has learned, and report a stalled watch.
+using System.Diagnostics;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Cluster;
+using Microsoft.Extensions.Configuration;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Diagnostics.HealthChecks;
+using Xunit;
+
+namespace Firecloud.Tests.Client;
+
+[Trait("Needs", "nodes")]
+public sealed class LearnedMembershipTests
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
+
+    [Fact]
+    public async Task Scans_watches_and_exports_work_after_the_only_seed_has_died()
+    {
+        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
+        await client.PutAsync("config:a", "1");
+        var configuration = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add(cluster.NameOf(0))).Build();
+        using var provider = (IDisposable)configuration;
+        await cluster.CrashAsync(0);
+        Assert.True((await client.PutAsync("config:a", "2", timeout: Timeout)).IsDone);
+        using var stop = new CancellationTokenSource(Timeout);
+        using var lines = new MemoryStream();
+        var keys = client.KeysAsync("", stop.Token).ToListAsync(stop.Token).AsTask();
+        var watched = client.WatchAsync("", null, stop.Token).FirstAsync(stop.Token).AsTask();
+        Assert.Equal(1, await FirecloudLines.ExportAsync(client, lines));
+        Assert.Equal("config:a", Assert.Single(await keys).Text);
+        Assert.Equal("2", (await watched).Entry!.Text);
+        await UntilAsync(() => Task.FromResult(configuration["a"] == "2"));
+    }
+
+    [Fact]
+    public async Task Idle_client_learns_of_an_added_member()
+    {
+        await using var cluster = await TestCluster.StartAsync([1, 1, 1], spares: 1);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
+        await using var local = FirecloudClient.For(cluster.System(1));
+        cluster.StartSpare(3, place: 3);
+        await MemberTests.OrderAsync(cluster, 0, new MemberRequest(MemberOrder.Add, "", cluster.NameOf(3), 1));
+        foreach (var each in new[] { client, local })
+            await UntilAsync(() => Task.FromResult(each.Nodes.Contacts.Contains(cluster.NameOf(3))));
+    }
+
+    [Fact]
+    public async Task Refused_watch_is_logged_and_degrades_the_health_check_until_it_ends()
+    {
+        await using var cluster = await TestCluster.StartAsync([1]);
+        var logged = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
+        var options = new FirecloudClientOptions { Log = (text, _) => logged.TrySetResult(text) };
+        await using var client = await FirecloudClient.ConnectAsync([cluster.NameOf(0)], options);
+        var configuration = new ConfigurationBuilder()
+            .AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), "unreachable:", TimeSpan.Zero)
+            .Build();
+        using var provider = (IDisposable)configuration;
+        await using var services = Services(client, new ConfigurationBuilder().AddConfiguration(configuration).Build());
+        using var stop = new CancellationTokenSource();
+        var changes = new WatchOptions { OnlyChanges = true };
+        // One client may watch 512 prefixes at a node.
+        var watches = Task.WhenAll(
+            Enumerable.Range(0, 513).Select(i => client.WatchAsync($"{i}:", changes, stop.Token).CountAsync(stop.Token).AsTask())
+        );
+        var message = await logged.Task.WaitAsync(Timeout);
+        Assert.True(message.Contains("has 512 different keys and prefixes", StringComparison.Ordinal), message);
+        var (status, description) = await CheckAsync(services);
+        Assert.Equal(HealthStatus.Degraded, status);
+        Assert.Contains("has 512 different keys and prefixes", description, StringComparison.Ordinal);
+        await UntilAsync(async () =>
+            (await CheckAsync(services)).Description.Contains("'unreachable:'", StringComparison.Ordinal)
+        );
+        await stop.CancelAsync();
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => watches);
+        await using var withoutConfiguration = Services(client, new ConfigurationBuilder().Build());
+        Assert.Equal(HealthStatus.Healthy, (await CheckAsync(withoutConfiguration)).Status);
+    }
+
+    [Fact]
+    public async Task Configuration_that_cannot_be_watched_fails_the_start_or_degrades_the_health_check()
+    {
+        var invalid = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("nowhere"), patience: TimeSpan.Zero);
+        Assert.Throws<ArgumentException>(invalid.Build);
+        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var client = FirecloudClient.For(cluster.System(0));
+        var configuration = new ConfigurationBuilder()
+            .AddFirecloud(o => o.Nodes.Add(cluster.NameOf(0)), new string('x', 1025))
+            .Build();
+        using var provider = (IDisposable)configuration;
+        await using var services = Services(client, configuration);
+        var (status, description) = await CheckAsync(services);
+        Assert.Equal(HealthStatus.Degraded, status);
+        Assert.Contains("1025 bytes", description, StringComparison.Ordinal);
+    }
+
+    private static ServiceProvider Services(FirecloudClient client, IConfiguration configuration)
+    {
+        var services = new ServiceCollection().AddLogging().AddSingleton(client).AddSingleton(configuration);
+        services.AddHealthChecks().AddFirecloud();
+        return services.BuildServiceProvider();
+    }
+
+    private static async Task<(HealthStatus Status, string Description)> CheckAsync(ServiceProvider services)
+    {
+        var report = await services.GetRequiredService<HealthCheckService>().CheckHealthAsync();
+        return (report.Status, report.Entries["firecloud"].Description!);
+    }
+
+    private static async Task UntilAsync(Func<Task<bool>> condition)
+    {
+        for (var clock = Stopwatch.StartNew(); !await condition(); await Task.Delay(20))
+            Assert.True(clock.Elapsed < Timeout, "The condition was not met in time.");
+    }
+}
