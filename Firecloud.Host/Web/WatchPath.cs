@@ -2,6 +2,7 @@ using System.Text;
 using System.Text.Json;
 using System.Text.Unicode;
 using Firecloud.Client;
+using Firecloud.Host.Resp;
 using Firecloud.Protocol;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
@@ -15,17 +16,20 @@ internal sealed class WatchPath
 {
     private const int MostAtOnce = 64;
     private const int MostPrefixes = 128; // with those that were left a moment ago
+    private const int KeepAliveMs = 15_000;
 
     private readonly FirecloudClient _client;
+    private readonly SeldomWarning _failures;
     private readonly CancellationToken _stopping;
     private readonly Lock _lock = new();
     private readonly Shares _open = new(MostAtOnce);
     private readonly UserPrefixes _prefixes = new(MostPrefixes);
 
-    private WatchPath(FirecloudClient client, CancellationToken stopping) => (_client, _stopping) = (client, stopping);
+    private WatchPath(FirecloudClient client, SeldomWarning failures, CancellationToken stopping) =>
+        (_client, _failures, _stopping) = (client, failures, stopping);
 
-    public static void Map(WebApplication web, FirecloudClient client, CancellationToken stopping) =>
-        web.MapGet("/api/v1/watch", (RequestDelegate)new WatchPath(client, stopping).TellAsync);
+    public static void Map(WebApplication web, FirecloudClient client, SeldomWarning failures, CancellationToken stopping) =>
+        web.MapGet("/api/v1/watch", (RequestDelegate)new WatchPath(client, failures, stopping).TellAsync);
 
     private async Task TellAsync(HttpContext context)
     {
@@ -33,30 +37,49 @@ internal sealed class WatchPath
         var token = context.Request.Headers["Last-Event-ID"].ToString() is { Length: > 0 } last
             ? last
             : query["after"].ToString();
+        using var ends = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
+        var keepAliveAtMs = 0L;
         var options = new WatchOptions
         {
             OnlyChanges = query.ContainsKey("changes"),
             ResumeAfter = token.Length > 0 ? token : null,
+            OnStall = WatchOptions.FailOnStall,
+            // The comment lets the client distinguish an idle stream from a dead connection.
+            OnProgress = () =>
+                Environment.TickCount64 < keepAliveAtMs ? Task.CompletedTask : SendAsync([.. ": keep-alive\n\n"u8]),
         };
         var (who, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
+        if (!user.MayNameAnyWith(Encoding.UTF8.GetBytes(prefix)))
+        {
+            await Json.RefuseAsync(context, StatusCodes.Status403Forbidden, "This user may not access any key with this prefix.");
+            return;
+        }
         if (Open(who, prefix) is { } why)
         {
             await Json.RefuseAsync(context, StatusCodes.Status503ServiceUnavailable, why);
             return;
         }
-        using var ends = CancellationTokenSource.CreateLinkedTokenSource(context.RequestAborted, _stopping);
         try
         {
             await foreach (var told in _client.WatchAsync(prefix, options, ends.Token))
             {
-                context.Response.ContentType ??= "text/event-stream";
                 if (told.Key.Bytes is null || user.MayName(told.Key.Bytes))
-                    await context.Response.BodyWriter.WriteAsync(Message(told), ends.Token);
+                    await SendAsync(Message(told));
             }
         }
         catch (ArgumentException e) when (!context.Response.HasStarted)
         {
             await Json.RefuseAsync(context, StatusCodes.Status400BadRequest, e.Message);
+        }
+        catch (FirecloudException e)
+        {
+            // The stream ends, so that the client can resume with its last event ID, here or at another node.
+            _failures.Say(e.Message);
+            var error = Json.Bytes(json => json.WriteString("error", e.Message));
+            if (context.Response.HasStarted)
+                await SendAsync([.. "event: error\ndata: "u8, .. error, .. "\n\n"u8]);
+            else
+                await Json.RefuseAsync(context, StatusCodes.Status503ServiceUnavailable, e.Message);
         }
         catch (OperationCanceledException)
         {
@@ -65,6 +88,13 @@ internal sealed class WatchPath
         finally
         {
             Close(who, prefix);
+        }
+
+        async Task SendAsync(byte[] message)
+        {
+            context.Response.ContentType ??= "text/event-stream";
+            keepAliveAtMs = Environment.TickCount64 + KeepAliveMs;
+            await context.Response.BodyWriter.WriteAsync(message, ends.Token);
         }
     }
 

@@ -84,7 +84,7 @@ internal sealed class WebServer : IAsyncDisposable
         HealthPaths.Map(_web, node);
         StatusPaths.Map(_web, _watch);
         KeyPaths.Map(_web, node, client);
-        WatchPath.Map(_web, client, _watch.Stopping);
+        WatchPath.Map(_web, client, new SeldomWarning(Logging.GetLogger(system, "http"), 315), _watch.Stopping);
         MemberPaths.Map(_web, node);
         PageFiles.Map(_web);
         _web.MapPrometheusScrapingEndpoint(

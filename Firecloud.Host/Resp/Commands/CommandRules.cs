@@ -75,6 +75,9 @@ internal sealed record RespUser(string Name, bool MayWrite, bool IsAdmin, IReadO
     /// <summary>True for a key that it may name.</summary>
     public bool MayName(byte[] key) => Prefixes.Count == 0 || Prefixes.Any(p => key.AsSpan().StartsWith(p));
 
+    /// <summary>Returns whether the user may access at least one key with the given prefix.</summary>
+    public bool MayNameAnyWith(byte[] prefix) => MayName(prefix) || Prefixes.Any(p => p.AsSpan().StartsWith(prefix));
+
     /// <summary>One of the settings.</summary>
     public static RespUser From(Actors.Settings.RespUserSettings settings) =>
         new(settings.Name, settings.MayWrite, settings.IsAdmin, [.. settings.Prefixes.Select(Encoding.UTF8.GetBytes)]);

@@ -1,7 +1,6 @@
 // PushCommands.cs - commands after which a client is told of changes: CLIENT TRACKING, SUBSCRIBE and its kin, FIRECLOUD.WATCH.
 using System.Text;
 using System.Text.Unicode;
-using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
@@ -11,8 +10,15 @@ internal static class PushCommands
     public const string KeySpace = "__keyspace@0__:";
     public const string KeyEvent = "__keyevent@0__:";
     private const string Differs =
-        "Only what happens to keys can be subscribed to: __keyspace@0__:KEY and __keyevent@0__:set or del. Nothing has to be switched on. Changes that follow "
-        + "each other quickly may be one message; an expiry is a del.";
+        "The only channels are __keyspace@0__:KEY, __keyevent@0__:set and __keyevent@0__:del, and they are always enabled. Rapid changes of a key may be merged "
+        + "into one message, and an expiry is a del. If changes may have been missed, the node closes the connection.";
+    private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
+
+    private static readonly byte[][] EventChannels =
+    [
+        Encoding.ASCII.GetBytes($"{KeyEvent}set"),
+        Encoding.ASCII.GetBytes($"{KeyEvent}del"),
+    ];
 
     public static readonly CommandSpec[] All =
     [
@@ -32,11 +38,7 @@ internal static class PushCommands
         {
             Group = "firecloud",
             Summary = "Ends that.",
-            Run = async call =>
-            {
-                call.Connection.Pushes.Watch(null);
-                return Ok(await FollowAsync(call));
-            },
+            Run = async call => Ok(await ApplyAsync(call, [], () => call.Connection.Pushes.Watch(null))),
         },
     ];
 
@@ -59,10 +61,7 @@ internal static class PushCommands
         }
         var pushes = call.Connection.Pushes;
         if (call.Is(2, "OFF"))
-        {
-            pushes.CacheNothing();
-            return Ok(await FollowAsync(call));
-        }
+            return Ok(await ApplyAsync(call, [], pushes.CacheNothing));
         if (!call.Is(2, "ON"))
             return Fail(RespErrors.Syntax);
         if (call.Session.Protocol == 2)
@@ -73,12 +72,10 @@ internal static class PushCommands
             return Fail(WhyNoPrefix(call, wrong)!);
         if (isBroadcast && prefixes.Count == 0)
             prefixes.Add([]);
-        if (pushes.TryCache(isBroadcast ? prefixes.Select(Encoding.UTF8.GetString).ToHashSet() : null) is not { } undo)
+        if (!pushes.CanCache(isBroadcast))
             return Fail("ERR BCAST can't be switched on or off while tracking is on: say CLIENT TRACKING OFF first.");
-        if (await FollowAsync(call) is not { } error)
-            return writer => writer.Ok();
-        undo();
-        return Fail(error);
+        var broadcast = isBroadcast ? prefixes.Select(Encoding.UTF8.GetString).ToHashSet() : null;
+        return Ok(await ApplyAsync(call, broadcast ?? [""], () => pushes.Cache(broadcast)));
     }
 
     private static CommandSpec Subscribe(string name, string syntax, bool isPattern) =>
@@ -112,8 +109,10 @@ internal static class PushCommands
         {
             if (PrefixOf(channel, isPattern) is not { } prefix)
                 return Fail(
-                    $"ERR '{RespErrors.Shown(channel)}' is no channel of Firecloud: it passes no messages on, but tells of keys, as {KeySpace}KEY and {KeyEvent}set."
+                    $"ERR '{RespErrors.Shown(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set or {KeyEvent}del; an expiry is a del."
                 );
+            if (!isPattern && prefix.Length > 0 && call.Session.User?.MayName(prefix) != true)
+                return Fail(NoPermission);
             if (WhyNoPrefix(call, prefix) is { } wrong)
                 return Fail(wrong);
             if (channel.Length > call.Server.Node.Settings.Limits.Key + KeySpace.Length)
@@ -123,31 +122,32 @@ internal static class PushCommands
         }
         if (pushes.Subscriptions + channels.Length > ClientPushes.MostNames)
             return Fail($"ERR A client has at most {ClientPushes.MostNames} subscriptions.");
-        byte[][] before = pushes.NamesOf(isPattern);
-        foreach (var channel in channels)
+        string[] prefixes = [.. channels.Select(c => Encoding.UTF8.GetString(PrefixOf(c, isPattern)!))];
+        var error = await ApplyAsync(call, [.. prefixes], () =>
         {
-            pushes.Subscribe(channel, isPattern, Encoding.UTF8.GetString(PrefixOf(channel, isPattern)!));
-            counts.Add(pushes.Subscriptions);
-        }
-        if (await FollowAsync(call) is not { } error)
-            return Told(isPattern ? "psubscribe" : "subscribe", channels, counts);
-        foreach (var channel in channels.Except(before, BytesComparer.Instance))
-            pushes.Unsubscribe(channel, isPattern);
-        return Fail(error);
+            foreach (var (channel, prefix) in channels.Zip(prefixes))
+            {
+                pushes.Subscribe(channel, isPattern, prefix);
+                counts.Add(pushes.Subscriptions);
+            }
+        });
+        return error is null ? Told(isPattern ? "psubscribe" : "subscribe", channels, counts) : Fail(error);
     }
 
     private static async Task<Answer> EndAsync(CommandCall call, bool isPattern)
     {
         var (pushes, counts) = (call.Connection.Pushes, new List<int>());
         byte[][] channels = call.Count > 1 ? [.. call.Arguments.Skip(1)] : pushes.NamesOf(isPattern);
-        foreach (var channel in channels)
+        await ApplyAsync(call, [], () =>
         {
-            pushes.Unsubscribe(channel, isPattern);
-            counts.Add(pushes.Subscriptions);
-        }
+            foreach (var channel in channels)
+            {
+                pushes.Unsubscribe(channel, isPattern);
+                counts.Add(pushes.Subscriptions);
+            }
+        });
         if (channels.Length == 0)
             counts.Add(pushes.Subscriptions);
-        await FollowAsync(call);
         var answer = Told(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
         return writer =>
         {
@@ -177,15 +177,20 @@ internal static class PushCommands
         var prefix = call.Count == 2 ? call[1] : [];
         if (WhyNoPrefix(call, prefix) is { } wrong)
             return Fail(wrong);
-        call.Connection.Pushes.Watch(Encoding.UTF8.GetString(prefix));
-        if (await FollowAsync(call) is not { } error)
-            return writer => writer.Ok();
-        call.Connection.Pushes.Watch(null);
-        return Fail(error);
+        var text = Encoding.UTF8.GetString(prefix);
+        return Ok(await ApplyAsync(call, [text], () => call.Connection.Pushes.Watch(text)));
     }
 
-    private static Task<string?> FollowAsync(CommandCall call) =>
-        call.Server.Watches.FollowAsync(call.Connection.Pushes, call.Connection.Pushes.Prefixes);
+    // A change takes effect only after the watches that it needs are established, so a refused command changes nothing.
+    private static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> needed, Action change)
+    {
+        var (watches, pushes) = (call.Server.Watches, call.Connection.Pushes);
+        var error = needed.Count == 0 ? null : await watches.FollowAsync(pushes, needed);
+        if (error is null)
+            change();
+        watches.Retain(pushes, pushes.Prefixes);
+        return error;
+    }
 
     private static Answer Ok(string? error) => error is null ? writer => writer.Ok() : Fail(error);
 
@@ -193,6 +198,7 @@ internal static class PushCommands
         !Utf8.IsValid(prefix) ? "ERR A prefix that is no text can't be followed."
         : prefix.Length > call.Server.Node.Settings.Limits.Key
             ? $"ERR A prefix of {prefix.Length} bytes; keys have at most {call.Server.Node.Settings.Limits.Key}."
+        : call.Session.User?.MayNameAnyWith(prefix) != true ? NoPermission
         : null;
 
     // The keys that a channel, or a pattern of channels, can be about begin so; null where it can be about none.
@@ -204,11 +210,8 @@ internal static class PushCommands
         if (plain.StartsWith(KeySpace, StringComparison.Ordinal))
             return Encoding.Latin1.GetBytes(plain[KeySpace.Length..]);
         var isAboutAll =
-            plain.StartsWith(KeyEvent, StringComparison.Ordinal)
-            || (
-                end >= 0
-                && (KeySpace.StartsWith(plain, StringComparison.Ordinal) || KeyEvent.StartsWith(plain, StringComparison.Ordinal))
-            );
+            (end >= 0 && KeySpace.StartsWith(plain, StringComparison.Ordinal))
+            || EventChannels.Any(e => isPattern ? Glob.Matches(channel, e) : channel.AsSpan().SequenceEqual(e));
         return isAboutAll ? [] : null;
     }
 

@@ -65,23 +65,15 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         }
     }
 
-    /// <summary>It caches what it reads from now on, or all keys with some prefixes.</summary>
-    /// <param name="prefixes">Null: what it reads.</param>
-    /// <returns>Takes it back; null where it caches in the other way. What it has cached before is still told of.</returns>
-    public Action? TryCache(IReadOnlySet<string>? prefixes)
+    /// <summary>Returns whether tracking can be enabled in a mode. The mode cannot change while tracking is on.</summary>
+    public bool CanCache(bool isBroadcast) => isBroadcast ? !_cachesWhatItReads : _cached is null;
+
+    /// <summary>Enables tracking, or adds prefixes to it.</summary>
+    /// <param name="prefixes">The prefixes for broadcast mode, or null to track the keys that the client reads.</param>
+    public void Cache(IReadOnlySet<string>? prefixes)
     {
         lock (_lock)
-        {
-            if (prefixes is null ? _cached is not null : _cachesWhatItReads)
-                return null;
-            var before = (_cached, _cachesWhatItReads);
             (_cached, _cachesWhatItReads) = (prefixes?.Union(_cached ?? prefixes).ToHashSet(), prefixes is null);
-            return () =>
-            {
-                lock (_lock)
-                    (_cached, _cachesWhatItReads) = before;
-            };
-        }
     }
 
     /// <summary>It caches nothing.</summary>
@@ -171,6 +163,9 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
             ThreadPool.UnsafeQueueUserWorkItem(static w => w(), wake, preferLocal: false);
     }
 
+    /// <inheritdoc/>
+    public void Disconnect(string reason) => connection.Abort(reason);
+
     /// <summary>Writes what waits.</summary>
     public void WriteTo(RespWriter writer)
     {
@@ -178,8 +173,12 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
             return;
         lock (_lock)
         {
+            // CLIENT REPLY OFF suppresses responses, not notifications.
+            var wasMuted = writer.IsMuted;
+            writer.IsMuted = false;
             while (_waiting.TryDequeue(out var message))
                 message(writer);
+            writer.IsMuted = wasMuted;
             _waitingBytes = 0;
             Hold();
         }
@@ -209,6 +208,9 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
             ForgetAll();
         if (_watched == prefix)
             Add(Watched(new WatchEvent(WatchEventKind.Gap, default, null)), 0);
+        // Pub/sub has no message for a gap. Redis clients treat a lost connection as one, and subscribe again.
+        if (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix))
+            Disconnect("Its subscriptions may have missed changes.");
     }
 
     private void OnChange(string prefix, byte[] key, in WatchEvent told)

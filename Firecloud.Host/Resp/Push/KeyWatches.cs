@@ -17,82 +17,89 @@ internal interface IKeyFollower
     /// <param name="prefix">Of the keys that are followed.</param>
     /// <param name="told">What.</param>
     void OnTold(string prefix, in WatchEvent told);
+
+    /// <summary>Closes the follower's connection because an event could not be delivered.</summary>
+    /// <param name="reason">The reason, for the log.</param>
+    void Disconnect(string reason);
 }
 
 /// <summary>The watches of one server.</summary>
 /// <param name="client">Reads at this node, and at others while this one can't.</param>
-internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
+/// <param name="warn">Logs the reason why a watch failed.</param>
+internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? warn = null) : IDisposable
 {
     private const int MostPrefixes = 512;
     private const int MostOfOne = 64;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
-    // A node that is cut off hears of nothing: its clients must not go on believing what they cache.
-    private static readonly WatchOptions Options = new() { OnlyChanges = true, Patience = Patience };
+    // A partitioned node receives no changes, so its followers must not continue to trust their caches.
+    private static readonly WatchOptions Options = new() { OnlyChanges = true, OnStall = WatchOptions.FailOnStall };
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
-    private readonly Dictionary<IKeyFollower, (Requester User, IReadOnlySet<string> Prefixes)> _taken = [];
+    private readonly Dictionary<IKeyFollower, Dictionary<string, Requester>> _taken = []; // each prefix with the user charged
     private readonly UserPrefixes _shares = new(MostPrefixes);
     private readonly CancellationTokenSource _stopping = new();
 
-    /// <summary>Follows keys, and no others any more. From its end on every change is told.</summary>
-    /// <param name="follower">Who follows.</param>
-    /// <param name="prefixes">With which the keys begin.</param>
-    /// <returns>Why that can't be, or null.</returns>
+    /// <summary>
+    /// Adds prefixes to a follower and waits until their watches are established. The follower keeps its other prefixes. Call
+    /// <see cref="Retain"/> afterwards to release the prefixes that turn out to be unused.
+    /// </summary>
+    /// <param name="follower">The follower.</param>
+    /// <param name="prefixes">The key prefixes to add.</param>
+    /// <returns>The error for the client, or null if every later change or a gap will be reported.</returns>
     public async Task<string?> FollowAsync(IKeyFollower follower, IReadOnlySet<string> prefixes)
     {
-        var began = new List<Task>();
+        Task<string?>[] established;
         lock (_lock)
         {
             if (follower.HasLeft)
-                return null;
-            if (prefixes.Count > MostOfOne)
-                return $"ERR Keys with {prefixes.Count} different prefixes would be followed for this client; at most {MostOfOne} are.";
+                return "ERR The connection is closed.";
+            var taken = _taken.GetValueOrDefault(follower) ?? [];
+            string[] added = [.. prefixes.Where(p => !taken.ContainsKey(p))];
+            var count = taken.Count + added.Length;
+            if (count > MostOfOne)
+                return $"ERR Keys with {count} different prefixes would be followed for this client; at most {MostOfOne} are.";
             var user = new Requester(follower.User, null, IsTrusted: false);
-            if (_shares.Take(user, prefixes, Environment.TickCount64) is { } why)
+            if (_shares.Take(user, added, Environment.TickCount64) is { } why)
                 return $"ERR {why}";
-            foreach (var prefix in prefixes)
+            _taken[follower] = taken;
+            foreach (var prefix in added)
             {
+                taken[prefix] = user;
                 if (!_byPrefix.TryGetValue(prefix, out var watch))
-                    _byPrefix[prefix] = watch = new KeyWatch(client(), prefix, _stopping.Token);
+                    _byPrefix[prefix] = watch = new KeyWatch(client, prefix, warn, _stopping.Token);
                 watch.Add(follower);
-                began.Add(watch.Began);
             }
-            LeaveOthers(follower, prefixes);
-            _taken.Add(follower, (user, prefixes));
+            established = [.. prefixes.Select(p => _byPrefix[p].Established)];
         }
-        try
-        {
-            await Task.WhenAll(began).WaitAsync(Patience, _stopping.Token);
-            return null;
-        }
-        catch (Exception e) when (e is TimeoutException or OperationCanceledException)
-        {
-            return "NOQUORUM This node does not hear of changes now, or watches too many prefixes. Try again, or ask another one.";
-        }
+        return (await Task.WhenAll(established)).FirstOrDefault(e => e is not null) is { } error
+            ? $"NOQUORUM This node cannot watch these keys now; retry later or use another node. {RespErrors.Printable(error)}"
+            : null;
     }
 
-    /// <summary>Ends everything that somebody follows.</summary>
-    public void Leave(IKeyFollower follower)
+    /// <summary>Releases all prefixes of a follower.</summary>
+    public void Leave(IKeyFollower follower) => Retain(follower, new HashSet<string>());
+
+    /// <summary>Releases all prefixes of a follower except the given ones.</summary>
+    public void Retain(IKeyFollower follower, IReadOnlySet<string> prefixes)
     {
         lock (_lock)
-            LeaveOthers(follower, new HashSet<string>());
-    }
-
-    private void LeaveOthers(IKeyFollower follower, IReadOnlySet<string> prefixes)
-    {
-        if (!_taken.Remove(follower, out var before))
-            return;
-        _shares.Give(before.User, before.Prefixes, Environment.TickCount64);
-        foreach (var prefix in before.Prefixes)
         {
-            var watch = _byPrefix[prefix];
-            if (prefixes.Contains(prefix) || watch.Remove(follower))
-                continue;
-            watch.Stop();
-            _byPrefix.Remove(prefix);
+            if (!_taken.TryGetValue(follower, out var taken))
+                return;
+            foreach (var (prefix, user) in taken.Where(t => !prefixes.Contains(t.Key)).ToArray())
+            {
+                taken.Remove(prefix);
+                _shares.Give(user, [prefix], Environment.TickCount64);
+                var watch = _byPrefix[prefix];
+                if (watch.Remove(follower))
+                    continue;
+                _byPrefix.Remove(prefix);
+                watch.Stop();
+            }
+            if (taken.Count == 0)
+                _taken.Remove(follower);
         }
     }
 
@@ -104,23 +111,22 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
 
     private sealed class KeyWatch
     {
+        private static readonly WatchEvent Gap = new(WatchEventKind.Gap, default, null);
+
         private readonly CancellationTokenSource _ends;
-        private readonly TaskCompletionSource _began = new(TaskCreationOptions.RunContinuationsAsynchronously);
+        private volatile TaskCompletionSource<string?> _attempt = NewAttempt();
         private volatile IKeyFollower[] _followers = [];
 
-        public KeyWatch(FirecloudClient client, string prefix, CancellationToken stopping)
+        public KeyWatch(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stopping)
         {
             _ends = CancellationTokenSource.CreateLinkedTokenSource(stopping);
-            _ = RunAsync(client, prefix, _ends.Token);
+            _ = RunAsync(client, prefix, warn, _ends.Token);
         }
 
-        public Task Began => _began.Task;
+        /// <summary>Completes with null when the current attempt has established the watch, or with its error.</summary>
+        public Task<string?> Established => _attempt.Task;
 
-        public void Add(IKeyFollower follower)
-        {
-            if (!_followers.Contains(follower))
-                _followers = [.. _followers, follower];
-        }
+        public void Add(IKeyFollower follower) => _followers = [.. _followers, follower];
 
         /// <returns>False when nobody is left.</returns>
         public bool Remove(IKeyFollower follower) => (_followers = [.. _followers.Where(f => f != follower)]).Length > 0;
@@ -131,39 +137,53 @@ internal sealed class KeyWatches(Func<FirecloudClient> client) : IDisposable
             _ends.Dispose();
         }
 
-        // It goes on for as long as somebody follows: what fails is told as a gap, and begun again.
-        private async Task RunAsync(FirecloudClient client, string prefix, CancellationToken stop)
+        private static TaskCompletionSource<string?> NewAttempt() => new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+#pragma warning disable CA1031 // No failure may end the loop, because the followers would miss changes silently.
+        // The loop runs while the watch has followers. It reports each failure as a gap and restarts the watch.
+        private async Task RunAsync(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stop)
         {
             for (var hasFailed = false; !stop.IsCancellationRequested; hasFailed = true)
             {
                 try
                 {
-                    await foreach (var told in client.WatchAsync(prefix, Options, stop))
+                    await foreach (var told in client().WatchAsync(prefix, Options, stop))
                     {
-                        // What was read between the failure and now was watched by nobody.
+                        // Keys that were read since the failure were not watched.
                         if (hasFailed)
-                            Tell(prefix, new WatchEvent(WatchEventKind.Gap, default, null));
+                            Tell(prefix, Gap);
                         hasFailed = false;
                         if (told.Kind == WatchEventKind.Current)
-                            _began.TrySetResult();
+                            _attempt.TrySetResult(null);
                         Tell(prefix, told);
                     }
                 }
-#pragma warning disable CA1031 // Whatever it is: whoever follows must not be left with what he knows.
-                catch (Exception)
-#pragma warning restore CA1031
+                catch (Exception e)
                 {
-                    Tell(prefix, new WatchEvent(WatchEventKind.Gap, default, null));
+                    Interlocked.Exchange(ref _attempt, NewAttempt()).TrySetResult(e.Message);
+                    Tell(prefix, Gap);
+                    if (!stop.IsCancellationRequested)
+                        warn?.Invoke(e.Message);
                     await Task.Delay(Pause, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
                 }
             }
-            _began.TrySetCanceled(CancellationToken.None);
+            _attempt.TrySetResult("The watch was stopped.");
         }
 
         private void Tell(string prefix, in WatchEvent told)
         {
             foreach (var follower in _followers)
-                follower.OnTold(prefix, told);
+            {
+                try
+                {
+                    follower.OnTold(prefix, told);
+                }
+                catch (Exception e)
+                {
+                    follower.Disconnect($"A notification could not be delivered: {e.Message}");
+                }
+            }
         }
+#pragma warning restore CA1031
     }
 }

@@ -108,7 +108,8 @@ internal sealed class RespConnection
     public Task EndPushesAsync()
     {
         Pushes.End();
-        return Server.Watches.FollowAsync(Pushes, Pushes.Prefixes);
+        Server.Watches.Leave(Pushes);
+        return Task.CompletedTask;
     }
 
     /// <summary>The client is nobody from now on.</summary>

@@ -73,7 +73,7 @@ internal sealed class RespServer : IAsyncDisposable
         Memory = new RespMemory(settings.MemoryBytes);
         Users = users;
         var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
-        Watches = new KeyWatches(() => client.Value);
+        Watches = new KeyWatches(() => client.Value, new SeldomWarning(Log, 315).Say);
         Audit = new RespAudit(settings.Audit, Log);
         _certificates = new SeldomWarning(Log, 310);
         // A certificate says who somebody is, not that he may empty the store.

@@ -1,0 +1,260 @@
+// NotificationLossTests.cs - every notification channel delivers a change, signals a gap, or closes.
+using System.Net;
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Client;
+using Firecloud.Extensions;
+using Firecloud.Host.Resp;
+using Firecloud.Host.Web;
+using Firecloud.Tests.Cluster;
+using Microsoft.Extensions.Caching.Memory;
+using Xunit;
+
+namespace Firecloud.Tests.Resp;
+
+[Trait("Needs", "nodes")]
+public sealed class NotificationLossTests
+{
+    private const string Http = "firecloud.http.listen = \"127.0.0.1:0\"";
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(25);
+
+    [Fact]
+    public async Task Channels_at_a_partitioned_node_deliver_signal_a_gap_or_close()
+    {
+        await using var cluster = await RespCluster.StartAsync("", Http, [1, 1, 1]);
+        await using var web = await WebServer.StartAsync(cluster.Nodes.System(1), cluster.Nodes.Node(1));
+        await using var local = FirecloudClient.For(cluster.Nodes.System(1));
+        await using var writer = FirecloudClient.For(cluster.Nodes.System(0));
+        await using (var subscriber = await OpenAsync(cluster, 2, "SUBSCRIBE", "__keyspace@0__:short"))
+        {
+            await cluster.Nodes.CutAsync([1], [0, 2]);
+            Assert.True((await writer.PutAsync("short", "v", timeout: Timeout)).IsDone);
+            await cluster.Nodes.CutAsync([1], [0, 2], heal: true);
+            Assert.Matches("^(closed|.*:short\", \"set\"])$", await ObserveAsync(subscriber.ReadAsync()));
+        }
+        await cluster.Nodes.UntilAsync(1, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+        await using RespTestClient keyspace = await OpenAsync(cluster, 2, "SUBSCRIBE", "__keyspace@0__:k"),
+            keyevent = await OpenAsync(cluster, 3, "SUBSCRIBE", "__keyevent@0__:set"),
+            pattern = await OpenAsync(cluster, 2, "PSUBSCRIBE", "__keyspace@0__:k*"),
+            watch = await OpenAsync(cluster, 3, "FIRECLOUD.WATCH", "k"),
+            tracking = await OpenAsync(cluster, 3, "CLIENT", "TRACKING", "ON"),
+            broadcast = await OpenAsync(cluster, 3, "CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "k");
+        using var http = new HttpClient();
+        using var events = new StreamReader(await http.GetStreamAsync($"http://{web.Address}/api/v1/watch?prefix=k"));
+        await using var library = local.WatchKeyAsync("k", new WatchOptions { OnlyChanges = true }).GetAsyncEnumerator();
+        Assert.True(await library.MoveNextAsync());
+        using var memory = new MemoryCache(new MemoryCacheOptions());
+        using var invalidation = new LocalCacheInvalidation(local, memory, "k");
+        var evicted = CacheEntry(memory);
+        await invalidation.StartAsync(default);
+        await evicted.WaitAsync(Timeout);
+        evicted = CacheEntry(memory);
+        var next = library.MoveNextAsync().AsTask();
+
+        await cluster.Nodes.CutAsync([1], [0, 2]);
+        Assert.True((await writer.PutAsync("k", "v", timeout: Timeout)).IsDone);
+        var observed = await Task.WhenAll(
+            ObserveAsync(keyspace.ReadAsync()),
+            ObserveAsync(keyevent.ReadAsync()),
+            ObserveAsync(pattern.ReadAsync()),
+            ObserveAsync(watch.ReadAsync()),
+            ObserveAsync(tracking.ReadAsync()),
+            ObserveAsync(broadcast.ReadAsync()),
+            ObserveAsync(LastEventAsync()),
+            ObserveAsync(EvictedAsync())
+        );
+        await cluster.Nodes.CutAsync([1], [0, 2], heal: true);
+        Assert.True(await next.WaitAsync(Timeout));
+        Assert.Equal(
+            "closed closed closed [\"firecloud.watch\", \"gap\"] [\"invalidate\", nil] [\"invalidate\", nil] event: error evicted",
+            string.Join(' ', observed)
+        );
+        Assert.True(library.Current is { Kind: WatchEventKind.Gap } or { Entry.Text: "v" }, $"{library.Current}");
+        await invalidation.StopAsync(default);
+
+        async Task<string?> LastEventAsync() =>
+            (await events.ReadToEndAsync()).Split('\n').Last(l => l.StartsWith("event:", StringComparison.Ordinal));
+
+        async Task<string?> EvictedAsync()
+        {
+            await evicted;
+            return "evicted";
+        }
+    }
+
+    [Fact]
+    public async Task Refused_FIRECLOUD_WATCH_keeps_the_earlier_watch()
+    {
+        await using var cluster = await RespCluster.StartAsync("", 1);
+        var (clients, number) = (new List<RespTestClient>(), 0);
+        await using var watch = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH", "first:"]);
+        foreach (var count in new[] { 64, 64, 64, 63 })
+        {
+            var prefixes = Enumerable.Range(0, count).SelectMany(_ => new[] { "PREFIX", $"{number++}:" });
+            clients.Add(await OpenAsync(cluster, 3, 0, ["CLIENT", "TRACKING", "ON", "BCAST", .. prefixes]));
+        }
+        Assert.StartsWith("-ERR This user may", await watch.AskAsync("FIRECLOUD.WATCH", "other:"), StringComparison.Ordinal);
+        await clients[0].AskAsync("SET", "first:1", "v");
+        Assert.Equal("[\"firecloud.watch\", \"set\", \"first:1\", \"v\"]", await ObserveAsync(watch.ReadAsync()));
+        foreach (var client in clients)
+            await client.DisposeAsync();
+    }
+
+    [Fact]
+    public async Task Subscriptions_that_can_never_deliver_are_refused()
+    {
+        var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
+        await using var cluster = await RespCluster.StartAsync($"users = [\"bob {hash} read app:\"]", Http, [1]);
+        await using var client = await cluster.ConnectAsync();
+        await client.AskAsync("HELLO", "3", "AUTH", "bob", "sesame");
+        var responses = await client.PipelineAsync(
+            ["SUBSCRIBE", "__keyevent@0__:expired"],
+            ["PSUBSCRIBE", "__keyevent@*__:expired"],
+            ["CLIENT", "TRACKING", "ON", "REDIRECT", "1"],
+            ["SUBSCRIBE", "__keyspace@0__:ap"],
+            ["PSUBSCRIBE", "__keyspace@0__:other:*"],
+            ["FIRECLOUD.WATCH", "other:"],
+            ["CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "other:"],
+            ["PSUBSCRIBE", "__keyevent@*__:*"],
+            ["FIRECLOUD.WATCH", "ap"]
+        );
+        Assert.Equal(
+            "-ERR -ERR -ERR -NOPERM -NOPERM -NOPERM -NOPERM [\"psubscribe\", +OK",
+            string.Join(' ', responses.Select(r => r.Split(' ')[0]))
+        );
+        await using var web = await WebServer.StartAsync(cluster.Nodes.System(0), cluster.Nodes.Node(0));
+        using var http = new HttpClient();
+        http.DefaultRequestHeaders.Authorization = new("Basic", Convert.ToBase64String("bob:sesame"u8));
+        using var response = await http.GetAsync(
+            $"http://{web.Address}/api/v1/watch?prefix=other:",
+            HttpCompletionOption.ResponseHeadersRead
+        );
+        Assert.Equal(HttpStatusCode.Forbidden, response.StatusCode);
+    }
+
+    [Fact]
+    public async Task FIRECLOUD_WATCH_delivers_every_key_to_a_slow_client_or_closes()
+    {
+        const int keys = 300;
+        await using var cluster = await RespCluster.StartAsync("", 1);
+        await using var slow = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH"]);
+        await using var writer = FirecloudClient.For(cluster.Nodes.System(0));
+        var value = new string('x', 100_000);
+        for (var i = 0; i < keys; i++)
+            Assert.True((await writer.PutAsync($"{i}", value)).IsDone);
+        var received = new HashSet<string>();
+        while (received.Count < keys && await ObserveAsync(slow.ReadAsync()) is var message and not "closed")
+        {
+            Assert.StartsWith("[\"firecloud.watch\", \"set\"", message, StringComparison.Ordinal);
+            received.Add(message.Split(',')[2]);
+        }
+    }
+
+    [Fact]
+    public async Task HTTP_watch_that_resumes_at_a_gap_repeats_it_and_one_without_changes_responds()
+    {
+        await using var cluster = await TestCluster.StartAsync([1], Http);
+        await using var web = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        using var http = new HttpClient { Timeout = Timeout };
+        var unknown = Firecloud.Protocol.Wire.WatchTokens.Print(new([new(0, 1, 0)]));
+        var gap = await ReadAsync($"after={unknown}", 2);
+        Assert.Equal("event: gap", gap[1]);
+        Assert.Equal("event: gap", (await ReadAsync($"after={gap[0]["id: ".Length..]}", 2))[1]);
+        var current = await ReadAsync("", 1);
+        Assert.Equal(": keep-alive", (await ReadAsync($"after={current[0]["id: ".Length..]}", 1))[0]);
+
+        async Task<string[]> ReadAsync(string query, int count)
+        {
+            using var events = new StreamReader(await http.GetStreamAsync($"http://{web.Address}/api/v1/watch?{query}"));
+            var lines = new string[count];
+            for (var i = 0; i < count; i++)
+                lines[i] = await ObserveAsync(events.ReadLineAsync());
+            return lines;
+        }
+    }
+
+    [Fact]
+    public async Task KeyWatches_isolates_a_failing_follower_and_refuses_followers_while_the_watch_is_down()
+    {
+        await using var cluster = await TestCluster.StartAsync([1]);
+        var client = FirecloudClient.For(cluster.System(0));
+        using var watches = new KeyWatches(() => client);
+        var (failing, healthy) = (new Follower { Fails = true }, new Follower());
+        Assert.Null(await watches.FollowAsync(failing, new HashSet<string> { "k" }));
+        Assert.Null(await watches.FollowAsync(healthy, new HashSet<string> { "k" }));
+        await client.PutAsync("k", "v");
+        Assert.Equal("k", await ObserveAsync(healthy.Change.Task));
+        Assert.Contains("test failure", await ObserveAsync(failing.Closed.Task), StringComparison.Ordinal);
+        await client.DisposeAsync();
+        await healthy.Gap.Task.WaitAsync(Timeout);
+        var refusal = await watches.FollowAsync(new Follower(), new HashSet<string> { "k" });
+        Assert.StartsWith("NOQUORUM", refusal, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task KeyWatches_refuses_a_follower_when_the_client_cannot_be_created()
+    {
+        using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"));
+        var follower = new Follower();
+        var refusal = await watches.FollowAsync(follower, new HashSet<string> { "k" });
+        Assert.Contains("test failure", refusal, StringComparison.Ordinal);
+        watches.Leave(follower);
+    }
+
+    private static Task<RespTestClient> OpenAsync(RespCluster cluster, int protocol, params string[] command) =>
+        OpenAsync(cluster, protocol, 1, command);
+
+    private static async Task<RespTestClient> OpenAsync(RespCluster cluster, int protocol, int node, string[] command)
+    {
+        var client = await cluster.ConnectAsync(node, protocol);
+        Assert.Matches("^(\\+OK|\\[\"p?subscribe)", await client.AskAsync(command));
+        return client;
+    }
+
+    private static async Task<string> ObserveAsync(Task<string?> read)
+    {
+        try
+        {
+            return await read.WaitAsync(Timeout) ?? "closed";
+        }
+        catch (TimeoutException)
+        {
+            return "silent";
+        }
+    }
+
+    // The task completes when the entry is evicted.
+    private static Task CacheEntry(MemoryCache memory)
+    {
+        var evicted = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        memory.Set("entry", 0, new MemoryCacheEntryOptions().RegisterPostEvictionCallback((_, _, _, _) => evicted.SetResult()));
+        return evicted.Task;
+    }
+
+    private sealed class Follower : IKeyFollower
+    {
+        public bool Fails { get; init; }
+
+        public bool HasLeft => false;
+
+        public string User => "";
+
+        public TaskCompletionSource<string?> Change { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public TaskCompletionSource<string?> Closed { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public TaskCompletionSource Gap { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public void OnTold(string prefix, in WatchEvent told)
+        {
+            if (Fails && told.Kind != WatchEventKind.Current)
+                throw new InvalidOperationException("test failure");
+            if (told.Kind == WatchEventKind.Set)
+                Change.TrySetResult(Encoding.UTF8.GetString(told.Key.Bytes));
+            if (told.Kind == WatchEventKind.Gap)
+                Gap.TrySetResult();
+        }
+
+        public void Disconnect(string reason) => Closed.TrySetResult(reason);
+    }
+}
