@@ -60,6 +60,10 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     /// <summary>Returns true if a scan or a notification may reveal the key to this principal.</summary>
     public bool MayName(byte[] key) => AccessPolicy.Authorize(this, AccessLevel.Read, key) == AccessDecision.Allowed;
 
+    /// <summary>Returns true if the principal may read at least one key with the given prefix.</summary>
+    public bool MayNameAnyWith(byte[] prefix) =>
+        MayName(prefix) || Prefixes.Any(own => own.AsSpan().StartsWith(prefix) && MayName(own));
+
     /// <summary>Returns the same principal without the right to administer, which always requires the password.</summary>
     public Principal WithoutAdmin() => Level == AccessLevel.Admin ? this with { Level = AccessLevel.Write } : this;
 }

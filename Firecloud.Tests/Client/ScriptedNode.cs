@@ -39,6 +39,8 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 
     public Member Address { get; } = new("127.0.0.1", 1);
 
+    public Configuration Configuration => new([Address], new Votes([1]), shards: 1);
+
     public SizeLimits Limits { get; } = new(100, 1000);
 
     public static OperationResult Applied(ulong sequence = 1) =>
