@@ -139,14 +139,19 @@ internal sealed class KeyPaths
     {
         var request = context.Request;
         var expiry = Expiry.Never;
-        if (request.Query.TryGetValue("expiresMs", out var text) && text.ToString().Length > 0)
+        var text = request.Query["expiresMs"].ToString();
+        if (text == "keep")
+        {
+            expiry = Expiry.Same;
+        }
+        else if (text.Length > 0)
         {
             if (!long.TryParse(text, CultureInfo.InvariantCulture, out var ms) || ms is < 1 or > 3_153_600_000_000)
             {
                 await Json.RefuseAsync(
                     context,
                     StatusCodes.Status400BadRequest,
-                    $"expiresMs = {text}: give 1 to 3153600000000 ms."
+                    $"expiresMs = {text}: give 1 to 3153600000000 ms, or keep."
                 );
                 return;
             }

@@ -16,7 +16,11 @@ namespace Firecloud.Protocol;
 /// <param name="ExpiresAt">When the value may be dropped; 0 is never.</param>
 /// <param name="Value">The value; null where it was not asked for, or is not known.</param>
 /// <param name="IsDecided">False: the key has to be got.</param>
-internal readonly record struct ScannedKey(Key Key, EntryVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided);
+internal readonly record struct ScannedKey(Key Key, EntryVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided)
+{
+    /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
+    public long LeaseMs { get; init; }
+}
 
 /// <summary>Merges the pages of one scan.</summary>
 /// <param name="configuration">The cluster.</param>
@@ -179,7 +183,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         var decided = _rules.ScanDecides(configuration.Votes, holders);
         if (decided && newest.IsTombstone)
             return null;
-        return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided);
+        return new ScannedKey(key, newest.Modified, newest.ExpiresAt, value, decided) { LeaseMs = newest.LeaseMs };
     }
 
     private bool IsInOrder(ScanAnswer page)

@@ -130,6 +130,9 @@ internal sealed record Reply
     /// <summary>Done: when the value expires, where the operation returns that; 0 is never, or no value.</summary>
     public long ExpiresAt { get; init; }
 
+    /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
+    public long LeaseMs { get; init; }
+
     /// <summary>
     /// Done: a record keeps this outcome; a "no" that none keeps counts only while there was no second attempt (rule 6).
     /// </summary>

@@ -88,7 +88,11 @@ internal readonly record struct ScanEntry(
     bool IsTombstone,
     long ExpiresAt,
     byte[]? Value
-);
+)
+{
+    /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
+    public long LeaseMs { get; init; }
+}
 
 /// <summary>A client asks a node which keys there are; the node asks the members.</summary>
 /// <param name="Cursor">From the answer before; 0 at the beginning.</param>

@@ -126,6 +126,17 @@ public sealed record Operation
         : Update is { Expiry: ExpiryRule.Renew } ? Get with { ReturnsExpiry = true }
         : this with { IsLease = false };
 
+    /// <summary>Returns this write with the expiration of another record. A lease restarts with its full duration.</summary>
+    /// <param name="expiresAt">The <see cref="Record.ExpiresAt"/> of that record.</param>
+    /// <param name="leaseMs">The <see cref="Record.LeaseMs"/> of that record.</param>
+    internal Operation WithExpiryOf(long expiresAt, long leaseMs) =>
+        this with
+        {
+            ExpiresAt = leaseMs == 0 ? expiresAt : leaseMs,
+            ExpiresFromNow = leaseMs != 0,
+            IsLease = leaseMs != 0,
+        };
+
     /// <summary>Get.</summary>
     public static Operation Get { get; } = new() { Kind = OperationKind.Get };
 

@@ -70,6 +70,9 @@ public readonly record struct OperationResult(ResultKind Kind)
     /// </summary>
     public long ExpiresAt { get; init; }
 
+    /// <summary>The duration of the lease that ends at <see cref="ExpiresAt"/>, in milliseconds, or 0 for a fixed time.</summary>
+    internal long LeaseMs { get; init; }
+
     /// <summary>Refused: why.</summary>
     public RefusalReason Reason { get; init; }
 
@@ -93,6 +96,7 @@ public readonly record struct OperationResult(ResultKind Kind)
             Chosen = reply.Chosen,
             Number = reply.Number,
             ExpiresAt = reply.ExpiresAt,
+            LeaseMs = reply.LeaseMs,
         };
 
     /// <summary>A refusal.</summary>

@@ -34,7 +34,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             value: now ? record.Value : record.Previous,
             valueKnown: now || decision.KeepsPrevious,
             number: decision.Number,
-            expiresAt: ExpiryFor(request, record)
+            expiry: ExpiryFor(request, record)
         );
     }
 
@@ -61,7 +61,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
                 : record.Previous,
             valueKnown: last && (now || record.KeepsPrevious),
             number: writer.Number,
-            expiresAt: last ? ExpiryFor(request, record) : 0
+            expiry: last ? ExpiryFor(request, record) : default
         );
     }
 
@@ -75,7 +75,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             value: record.Value,
             valueKnown: true,
             number: 0,
-            expiresAt: ExpiryFor(request, record)
+            expiry: ExpiryFor(request, record)
         );
 
     private Reply Done(
@@ -87,7 +87,7 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
         byte[]? value,
         bool valueKnown,
         long number,
-        long expiresAt
+        (long At, long LeaseMs) expiry
     ) =>
         new()
         {
@@ -103,10 +103,12 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             Value = value,
             ValueKnown = valueKnown,
             Number = number,
-            ExpiresAt = expiresAt,
+            ExpiresAt = expiry.At,
+            LeaseMs = expiry.LeaseMs,
         };
 
     private static bool ReturnsNew(Request request) => request.Operation.Update is { ReturnsNew: true };
 
-    private static long ExpiryFor(Request request, Record record) => request.Operation.ReturnsExpiry ? record.Expires : 0;
+    private static (long At, long LeaseMs) ExpiryFor(Request request, Record record) =>
+        request.Operation.ReturnsExpiry ? (record.Expires, record.LeaseMs) : default;
 }

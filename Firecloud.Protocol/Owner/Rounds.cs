@@ -155,6 +155,7 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
             Value = newest.Value,
             ValueKnown = true,
             ExpiresAt = Reader.Request.Operation.ReturnsExpiry ? newest.Expires : 0,
+            LeaseMs = Reader.Request.Operation.ReturnsExpiry ? newest.LeaseMs : 0,
         };
 
     /// <summary>Members that answered with an older version.</summary>

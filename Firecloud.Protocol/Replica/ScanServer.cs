@@ -65,7 +65,10 @@ internal static class ScanServer
             record.IsTombstone,
             record.ExpiresAt,
             withValue ? record.Value : null
-        );
+        )
+        {
+            LeaseMs = record.LeaseMs,
+        };
     }
 
     private static Ballot Highest(Ballot left, Ballot right) => left >= right ? left : right;

@@ -276,7 +276,7 @@ internal static class GatewayCodec
             writer.Bytes(reply.Value);
         writer.Signed(reply.Number);
         if (reply.ExpiresAt != 0)
-            writer.Signed(reply.ExpiresAt);
+            writer.Expiry(reply.ExpiresAt, reply.LeaseMs);
     }
 
     private static Reply ReadReply(ref ByteReader reader)
@@ -288,6 +288,7 @@ internal static class GatewayCodec
         var isDone = status == ReplyStatus.Done;
         var outcome = isDone ? (Outcome)reader.Kind((byte)Outcome.TooLarge) : default;
         var parts = isDone ? reader.Flags(HasValue | ValueKnown | Kept | Expires) : 0;
+        var leaseMs = 0L;
         return new Reply
         {
             Id = id,
@@ -307,7 +308,8 @@ internal static class GatewayCodec
             Visible = isDone ? reader.Version() : EntryVersion.None,
             Value = (parts & HasValue) != 0 ? reader.Bytes() : null,
             Number = isDone ? reader.Signed() : 0,
-            ExpiresAt = (parts & Expires) != 0 ? reader.Signed() : 0,
+            ExpiresAt = (parts & Expires) != 0 ? reader.Expiry(out leaseMs) : 0,
+            LeaseMs = leaseMs,
         };
     }
 }

@@ -86,7 +86,7 @@ internal static class ScanCodec
         if (differs)
             writer.Version(entry.Modified);
         if (entry.ExpiresAt != 0)
-            writer.Signed(entry.ExpiresAt);
+            writer.Expiry(entry.ExpiresAt, entry.LeaseMs);
         if (entry.Value is not null)
             writer.Bytes(entry.Value);
     }
@@ -103,9 +103,13 @@ internal static class ScanCodec
         if ((parts & (HasValue | Tombstone)) == (HasValue | Tombstone))
             throw new MalformedBytesException("A tombstone with a value.");
         var modified = (parts & ModifiedDiffers) != 0 ? reader.Version() : version;
-        var expires = (parts & Expires) != 0 ? reader.Signed() : 0;
+        var leaseMs = 0L;
+        var expires = (parts & Expires) != 0 ? reader.Expiry(out leaseMs) : 0;
         var value = (parts & HasValue) != 0 ? reader.Bytes() : null;
-        return new ScanEntry(key, version, modified, (parts & Heard) != 0, (parts & Tombstone) != 0, expires, value);
+        return new ScanEntry(key, version, modified, (parts & Heard) != 0, (parts & Tombstone) != 0, expires, value)
+        {
+            LeaseMs = leaseMs,
+        };
     }
 
     private static void Write(ByteWriter writer, ScanPosition position)

@@ -7,6 +7,7 @@ using Akka.Actor;
 using Akka.Event;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Logs;
+using Firecloud.Protocol;
 using Firecloud.Transport;
 using Microsoft.AspNetCore.Connections;
 using Xunit;
@@ -65,6 +66,36 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         var answers = await client.PipelineAsync([.. keys.Select(k => new[] { "INCR", k })]);
         Assert.InRange(answers.Count(a => a == ":1"), 8, 19);
         Assert.All(answers.Where(a => a != ":1"), a => Assert.StartsWith("-BUSY INCR: ", a, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task Commands_that_copy_or_modify_a_value_keep_its_sliding_expiration()
+    {
+        await using var cluster = await RespCluster.StartAsync("", 1, 1, 1);
+        await using var client = await cluster.ConnectAsync();
+        var sliding = Operation.Put("1"u8.ToArray()) with { ExpiresAt = 600_000, ExpiresFromNow = true, IsLease = true };
+        var renew = Operation.Of(new Update { Change = UpdateChange.Keep, Expiry = ExpiryRule.Renew });
+        (string Commands, string Key)[] cases =
+        [
+            ("COPY k new", "new"),
+            ("SET old 1, COPY k old REPLACE", "old"),
+            ("SET k 2 KEEPTTL", "k"),
+            ("APPEND k 0, SETRANGE k 0 2, SETBIT k 7 1", "k"),
+            ("INCR k, INCRBYFLOAT k 0.5", "k"),
+            ("GETEX k, RENAME k k", "k"),
+            ("MULTI, INCR k, SET k 5 KEEPTTL, EXEC", "k"),
+        ];
+        var dropped = new List<string>();
+        foreach (var (commands, key) in cases)
+        {
+            Assert.Equal(ResultKind.Done, (await cluster.Nodes.RunAsync(0, "k", sliding)).Kind);
+            foreach (var command in commands.Split(", "))
+                Assert.DoesNotMatch("^-", await client.AskAsync(command.Split(' ')));
+            // Only a value with a sliding expiration can be renewed.
+            if ((await cluster.Nodes.RunAsync(0, key, renew)).Outcome != Outcome.Applied)
+                dropped.Add(commands);
+        }
+        Assert.Empty(dropped);
     }
 
     [Fact]

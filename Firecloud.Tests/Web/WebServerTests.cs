@@ -2,6 +2,7 @@
 using System.Net;
 using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
+using Firecloud.Client;
 using Firecloud.Host.Web;
 using Firecloud.Tests.Cluster;
 using Xunit;
@@ -77,6 +78,20 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         Assert.Equal("two", (string)JsonNode.Parse((await GetAsync(path)).Text)!["text"]!);
         Assert.Equal(HttpStatusCode.OK, (await SendAsync(HttpMethod.Delete, path)).Code);
         Assert.Equal(HttpStatusCode.NotFound, (await GetAsync(path)).Code);
+    }
+
+    [Fact]
+    public async Task Put_with_expiresMs_keep_preserves_a_sliding_expiration()
+    {
+        await using var client = FirecloudClient.For(_cluster.System(0));
+        var version = (await client.PutAsync("sliding", "one", Expiry.WhenIdleFor(TimeSpan.FromMinutes(10)))).Result;
+        var edited = await PutAsync("/api/v1/keys/sliding?expiresMs=keep", "two", version.ToString());
+
+        // A renewal writes a new version only if the expiration is still a sliding one.
+        var renewed = (await client.GetAndRenewAsync("sliding")).Result!;
+        Assert.Equal("two", renewed.Text);
+        Assert.NotEqual(edited, renewed.Version.ToString());
+        Assert.True((await client.DeleteAsync("sliding")).IsDone);
     }
 
     [Theory]

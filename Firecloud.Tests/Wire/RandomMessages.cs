@@ -212,17 +212,23 @@ internal sealed class RandomMessages(Random random)
 
     private ScanEntry ScanEntry()
     {
-        var (version, isTombstone) = (HeldVersion(), Flip());
+        var (version, isTombstone, expiry) = (HeldVersion(), Flip(), Expiry());
         return new ScanEntry(
             Key(),
             version,
             Flip() ? version : Version(),
             Flip(),
             isTombstone,
-            Flip() ? 0 : (long)Long(),
+            expiry.At,
             isTombstone || Flip() ? null : Bytes(100)
-        );
+        )
+        {
+            LeaseMs = expiry.LeaseMs,
+        };
     }
+
+    private (long At, long LeaseMs) Expiry() =>
+        Flip() ? default : (random.NextInt64(1, long.MaxValue), Flip() ? 0 : random.NextInt64(1, long.MaxValue));
 
     private ReplicaAnswerItem AnswerItem()
     {
@@ -353,6 +359,7 @@ internal sealed class RandomMessages(Random random)
             return reply with { Why = $"zu groß: {Long()}" };
         if (reply.Status != ReplyStatus.Done)
             return reply;
+        var expiry = Expiry();
         return reply with
         {
             Outcome = (Outcome)random.Next(1, 5),
@@ -361,7 +368,8 @@ internal sealed class RandomMessages(Random random)
             ValueKnown = Flip(),
             Number = (long)Long(),
             Kept = Flip(),
-            ExpiresAt = Flip() ? 0 : (long)Long(),
+            ExpiresAt = expiry.At,
+            LeaseMs = expiry.LeaseMs,
         };
     }
 

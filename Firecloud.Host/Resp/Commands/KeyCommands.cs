@@ -232,27 +232,22 @@ internal static class KeyCommands
             return Fail(RespErrors.Of("COPY", source));
         if (source.Value is not { } value)
             return writer => writer.Flag(false);
-        var put = await call.RunAsync(new Key(call[2]), ToPut(value, source.ExpiresAt, replaces));
+        var put = await call.RunAsync(new Key(call[2]), ToPut(value, source, replaces));
         return put.Kind == ResultKind.Done
             ? writer => writer.Flag(put.Outcome == Outcome.Applied)
             : Fail(RespErrors.Of("COPY", put));
     }
 
-    private static Operation ToPut(byte[] value, long expiresAt, bool replaces)
+    private static Operation ToPut(byte[] value, in OperationResult source, bool replaces)
     {
-        if (replaces)
-            return Operation.Put(value) with { ExpiresAt = expiresAt };
-        var expiry = expiresAt > 0 ? ExpiryRule.At : ExpiryRule.None;
-        return Operation.Of(
-            new Update
-            {
-                If = UpdateCondition.Absent,
-                Change = UpdateChange.Set,
-                Expiry = expiry,
-            },
-            value,
-            expiresAt
-        );
+        var ifAbsent = new Update
+        {
+            If = UpdateCondition.Absent,
+            Change = UpdateChange.Set,
+            Expiry = source.ExpiresAt > 0 ? ExpiryRule.At : ExpiryRule.None,
+        };
+        var put = replaces ? Operation.Put(value) : Operation.Of(ifAbsent, value);
+        return put.WithExpiryOf(source.ExpiresAt, source.LeaseMs);
     }
 
     private static Answer Fail(string error) => writer => writer.Error(error);

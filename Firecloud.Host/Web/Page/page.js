@@ -410,9 +410,10 @@ async function save() {
         showFacts();
         if (there.ok) return answer("key-answer", "warn", "This key is there already. Save again to write over its value.");
     }
-    // Version "none" is that of a key that is not there. An expiry that nobody changed stays at its moment.
-    const at = !seconds ? null : seconds === opened?.left ? opened.expiresAtMs : nowThere() + seconds * 1000;
-    const expires = at === null ? "" : `?expiresMs=${Math.max(1, Math.round(at - nowThere()))}`;
+    // An absent key has the version "none". The node keeps an unchanged expiration, so a sliding one stays sliding.
+    const keeps = Boolean(seconds) && seconds === opened?.left;
+    const at = !seconds ? null : keeps ? opened.expiresAtMs : nowThere() + seconds * 1000;
+    const expires = at === null ? "" : `?expiresMs=${keeps ? "keep" : Math.max(1, Math.round(at - nowThere()))}`;
     const reply = await call("PUT", keyPath(key) + expires, value, { "If-Match": opened?.version ?? "none" });
     if (!reply.ok) return fail("key-answer", reply);
     opened = { key, version: reply.version, expiresAtMs: at, left: seconds };
