@@ -15,7 +15,10 @@ internal enum BlockKind : byte
 internal static class BackupFormat
 {
     /// <summary>The format that is written, and the newest that is read.</summary>
-    public const uint Format = 1;
+    public const uint Format = 2;
+
+    /// <summary>The oldest format that is read. Format 1 has no leases and is otherwise identical to format 2.</summary>
+    public const uint MinFormat = 1;
 
     /// <summary>Magic and format.</summary>
     public const int PreambleLength = 12;
@@ -82,11 +85,19 @@ internal static class BackupFormat
         writer.Bytes(record.Key);
         writer.Bytes(record.Value);
         writer.Version(record.Version);
-        writer.Signed(record.ExpiresAt);
+        writer.Expiry(record.ExpiresAt, record.LeaseMs);
     }
 
-    public static BackupRecord ReadRecord(ref ByteReader reader) =>
-        new(reader.Key().Bytes, reader.Bytes(), reader.Version(), reader.Signed());
+    public static BackupRecord ReadRecord(ref ByteReader reader)
+    {
+        var record = new BackupRecord(reader.Key().Bytes, reader.Bytes(), reader.Version(), reader.Expiry(out var leaseMs));
+        return leaseMs <= Operation.MostLeaseMs
+            ? record with
+            {
+                LeaseMs = leaseMs,
+            }
+            : throw new MalformedBytesException($"A lease lasts {leaseMs} ms; the max is {Operation.MostLeaseMs} ms.");
+    }
 
     public static ByteWriter Write(BackupSummary summary)
     {

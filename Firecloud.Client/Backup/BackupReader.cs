@@ -97,10 +97,11 @@ internal sealed class BackupReader : IDisposable
             throw new BackupFileException($"{_file} is no backup of Firecloud: it does not begin like one.");
         }
         var format = BinaryPrimitives.ReadUInt32LittleEndian(preamble.AsSpan(8));
-        if (format == BackupFormat.Format)
+        if (format is >= BackupFormat.MinFormat and <= BackupFormat.Format)
             return;
         throw new BackupFileException(
-            $"{_file} has format {format}, this program knows format {BackupFormat.Format}. Use the program that wrote it, or a newer one."
+            $"{_file} has format {format}, but this program reads formats {BackupFormat.MinFormat} to {BackupFormat.Format}. "
+                + "Use the program that wrote the file, or a newer one."
         );
     }
 

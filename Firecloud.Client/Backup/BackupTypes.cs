@@ -7,7 +7,24 @@ namespace Firecloud.Client.Backup;
 /// <param name="Value">The value's bytes.</param>
 /// <param name="Version">The version that clients saw.</param>
 /// <param name="ExpiresAt">When the value may be dropped, in milliseconds since 1970; 0 is never.</param>
-public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version, long ExpiresAt);
+public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version, long ExpiresAt)
+{
+    /// <summary>
+    /// The duration of the sliding expiration or lock lease in milliseconds, or 0 if <see cref="ExpiresAt"/> is a fixed time.
+    /// </summary>
+    public long LeaseMs { get; init; }
+
+    /// <summary>Creates the record from the result of a scan.</summary>
+    internal static BackupRecord Of(in ScannedKey key) =>
+        new(key.Key.Bytes, key.Value ?? [], key.Version, key.ExpiresAt) { LeaseMs = key.LeaseMs };
+
+    /// <summary>Creates the record from a get that returned a value and its expiration.</summary>
+    internal static BackupRecord Of(Key key, in OperationResult result) =>
+        new(key.Bytes, result.Value!, result.Version, result.ExpiresAt) { LeaseMs = result.LeaseMs };
+
+    /// <summary>Returns the put that recreates the record.</summary>
+    internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs);
+}
 
 /// <summary>Whose backup a file is.</summary>
 /// <param name="ClusterId">The cluster's id.</param>

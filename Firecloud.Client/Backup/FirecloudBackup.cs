@@ -1,7 +1,4 @@
 // FirecloudBackup.cs - backup and restore of a running cluster. What they guarantee and why: docs/runbook.md, Backup and restore.
-using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
-
 namespace Firecloud.Client.Backup;
 
 /// <summary>Saves all keys of a running cluster to a file, and puts them into another one.</summary>
@@ -10,12 +7,6 @@ namespace Firecloud.Client.Backup;
 /// </remarks>
 public static class FirecloudBackup
 {
-    /// <summary>
-    /// A restored cluster begins so many rounds above the backup's highest one. So it outranks whatever the old cluster gave away
-    /// after the backup too, unless a shard changed hands more often than that.
-    /// </summary>
-    public const ulong RoundsPerRestore = 1 << 24;
-
     /// <summary>
     /// Saves all keys to a file. For each key the file has what a get of it would have returned at some moment between the call
     /// and its end: every write and every delete that was done before the call is in it. It is no picture of one moment over
@@ -92,11 +83,13 @@ public static class FirecloudBackup
 
     /// <summary>
     /// Writes all keys of a backup to a running cluster, by ordinary puts. The cluster may have other members, votes and shards.
-    /// Every version that it gives from then on is above every version that the old cluster gave before the backup was begun.
+    /// The restore first raises the epoch, so that new versions and fencing tokens are higher than those of the old cluster,
+    /// including those issued after the backup. The runbook lists the bounds under "Fencing tokens after data loss".
     /// </summary>
     /// <param name="client">A client of the cluster.</param>
     /// <param name="file">The backup; it is checked before anything is written.</param>
     /// <param name="force">Also into a cluster that holds keys: those of the same name are overwritten, others stay.</param>
+    /// <param name="ignoreVersions">Keeps the epoch, so new versions and fencing tokens may be lower than the old ones.</param>
     /// <param name="progress">Told about ten times per second.</param>
     /// <param name="cancellationToken">Gives up; some keys may have been written.</param>
     /// <exception cref="BackupFileException">The file can't be used; nothing was written.</exception>
@@ -107,6 +100,7 @@ public static class FirecloudBackup
         FirecloudClient client,
         string file,
         bool force = false,
+        bool ignoreVersions = false,
         IProgress<BackupProgress>? progress = null,
         CancellationToken cancellationToken = default
     )
@@ -121,9 +115,13 @@ public static class FirecloudBackup
                 "The cluster holds keys; nothing was written. Restore into an empty one, or say that it may overwrite (--force)."
             );
         }
-        if (summary.HighestEpoch > cluster.Configuration.Epoch)
-            cluster = await RaiseEpochAsync(client, summary.HighestEpoch, cancellationToken).ConfigureAwait(false);
-        await OutrankAsync(client, cluster, summary, cancellationToken).ConfigureAwait(false);
+        if (!ignoreVersions)
+        {
+            await new RestoreEpoch(client, summary.Header.Begun)
+                .RaiseAboveAsync(Math.Max(summary.HighestEpoch, summary.Header.Epoch), cancellationToken)
+                .ConfigureAwait(false);
+            cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+        }
         var lasting = 0L; // others may be gone by now
         using (var reader = new BackupReader(file))
         {
@@ -164,28 +162,6 @@ public static class FirecloudBackup
         }
     }
 
-    // The members of the cluster that was backed up had changed: its versions are of later epochs than this cluster's.
-    private static async Task<ClusterView> RaiseEpochAsync(
-        FirecloudClient client,
-        uint epoch,
-        CancellationToken cancellationToken
-    )
-    {
-        var order = new MemberRequest(MemberOrder.RaiseEpoch, "", "", checked((int)epoch + 1));
-        var reply = await client
-            .Nodes.OrderAsync(client.Nodes.Contacts[0], order, TimeSpan.FromSeconds(10))
-            .ConfigureAwait(false);
-        if (!reply.Done)
-            throw new FirecloudException(reply.Message);
-        while (true)
-        {
-            var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-            if (cluster.Configuration.Epoch > epoch)
-                return cluster;
-            await Task.Delay(50, cancellationToken).ConfigureAwait(false);
-        }
-    }
-
     private static async Task<long> CountAsync(
         FirecloudClient client,
         ClusterView cluster,
@@ -202,56 +178,5 @@ public static class FirecloudBackup
                 break;
         }
         return count;
-    }
-
-    // Rule 2 of protocol.md, section 6: a version given to a request is above its floor. So this client's floors are raised; and
-    // a key of every shard is deleted that nobody has, so that shards without any restored key give higher versions too.
-    private static async Task OutrankAsync(
-        FirecloudClient client,
-        ClusterView cluster,
-        BackupSummary summary,
-        CancellationToken cancellationToken
-    )
-    {
-        var configuration = cluster.Configuration;
-        var round = summary.HighestEpoch == configuration.Epoch ? summary.HighestRound + RoundsPerRestore : RoundsPerRestore;
-        if (round >= 1UL << 61)
-            throw new FirecloudException(
-                $"The backup's highest round is {summary.HighestRound}; no honest node gets there. Nothing was written."
-            );
-        var nodeOfFloor = configuration.Preferred(0, configuration.Votes.AllMembers);
-        await client
-            .RaiseFloorsAsync(new EntryVersion(new Ballot(configuration.Epoch, round, nodeOfFloor, 1), 0), cancellationToken)
-            .ConfigureAwait(false);
-        var options = new ParallelOptions { MaxDegreeOfParallelism = 64, CancellationToken = cancellationToken };
-        await Parallel
-            .ForEachAsync(KeysOfEveryShard(configuration.Shards), options, async (key, stop) =>
-            {
-                for (var left = 6; ; left--)
-                {
-                    var result = await client
-                        .RunAsync(key.Bytes, Operation.Delete(), TimeSpan.FromSeconds(10), stop)
-                        .ConfigureAwait(false);
-                    if (result.Kind == ResultKind.Done)
-                        return;
-                    stop.ThrowIfCancellationRequested();
-                    if (left == 0)
-                        throw new FirecloudException($"No key of the backup was written: {result.Message}");
-                    await Task.Delay(200, stop).ConfigureAwait(false);
-                }
-            })
-            .ConfigureAwait(false);
-    }
-
-    private static IEnumerable<Key> KeysOfEveryShard(int shards)
-    {
-        var name = $"firecloud restore {Guid.NewGuid():n} ";
-        var left = Enumerable.Range(0, shards).ToHashSet();
-        for (var i = 0; left.Count > 0; i++)
-        {
-            var key = new Key(name + i);
-            if (left.Remove(key.Shard(shards)))
-                yield return key;
-        }
     }
 }

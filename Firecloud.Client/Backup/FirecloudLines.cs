@@ -1,4 +1,6 @@
 // FirecloudLines.cs - export and import: one JSON object per line, for people and other programs.
+using System.Runtime.InteropServices;
+using System.Text;
 using System.Text.Encodings.Web;
 using System.Text.Json;
 using System.Text.Unicode;
@@ -10,13 +12,14 @@ namespace Firecloud.Client.Backup;
 public static class FirecloudLines
 {
     private const string ExpiryName = "expiresAtMs";
+    private const string LeaseName = "leaseMs";
 
     private static readonly JsonWriterOptions Readable = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
     /// Writes one line per key: {"key":…,"value":…,"version":…}, in no particular order; "keyBase64" and "valueBase64" where the
     /// bytes are not UTF-8 text, and "expiresAtMs" (since 1970, UTC) where the value expires. For each key what a get would have
-    /// returned at some moment between the call and its end.
+    /// returned at some moment between the call and its end. A sliding expiration or a lease adds "leaseMs", its duration.
     /// </summary>
     /// <param name="client">A client of the cluster, with the members' secret where there is one.</param>
     /// <param name="output">Where the lines go; not closed.</param>
@@ -51,9 +54,13 @@ public static class FirecloudLines
         return records;
     }
 
-    /// <summary>Puts the key of every line. Where a key is there twice, the last line counts.</summary>
+    /// <summary>
+    /// Writes the record of every line. If a key occurs twice, the last line wins. If lines have versions, the import first
+    /// raises the epoch as <see cref="FirecloudBackup.RestoreAsync"/> does, which requires the members' secret.
+    /// </summary>
     /// <param name="client">A client of the cluster.</param>
     /// <param name="input">The lines, UTF-8. Where it can seek, all of it is checked before anything is written.</param>
+    /// <param name="ignoreVersions">Keeps the epoch, so new versions and fencing tokens may be lower than the old ones.</param>
     /// <param name="progress">Told about ten times per second.</param>
     /// <param name="cancellationToken">Gives up; some keys may have been written.</param>
     /// <returns>How many lines were put.</returns>
@@ -62,24 +69,33 @@ public static class FirecloudLines
     public static async Task<long> ImportAsync(
         FirecloudClient client,
         Stream input,
+        bool ignoreVersions = false,
         IProgress<BackupProgress>? progress = null,
         CancellationToken cancellationToken = default
     )
     {
         var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+        var epoch = new RestoreEpoch(client, savedAt: null);
+        var savedEpoch = 0u; // The highest epoch in the lines that have been read.
         if (input.CanSeek)
         {
             var start = input.Position;
-            await foreach (var checkedOnly in RecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false)) { }
+            await foreach (var record in RecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
+                savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
             input.Position = start;
         }
         var report = new Pace(progress);
         var puts = new PutPipeline(client, cluster.Limits.Value, cancellationToken);
         await using var _ = puts.ConfigureAwait(false);
+        var hasWritten = false;
         try
         {
             await foreach (var record in RecordsAsync(input, cluster, cancellationToken).ConfigureAwait(false))
             {
+                savedEpoch = Math.Max(savedEpoch, record.Version.Ballot.Epoch);
+                if (savedEpoch > 0 && !ignoreVersions)
+                    await epoch.RaiseAboveAsync(savedEpoch, cancellationToken).ConfigureAwait(false);
+                hasWritten = true;
                 await puts.AddAsync(record).ConfigureAwait(false);
                 report.Say(
                     "import",
@@ -93,6 +109,10 @@ public static class FirecloudLines
         {
             await puts.CompleteAsync().ConfigureAwait(false); // the lines before it count
             throw;
+        }
+        catch (FirecloudException e) when (hasWritten && !e.MayHaveHappened)
+        {
+            throw new FirecloudException(e.Message, mayHaveHappened: true);
         }
         await puts.CompleteAsync().ConfigureAwait(false);
         report.End("import", puts.Done, puts.Bytes);
@@ -109,6 +129,8 @@ public static class FirecloudLines
             json.WriteString("version", record.Version.ToString());
             if (record.ExpiresAt != 0)
                 json.WriteNumber(ExpiryName, record.ExpiresAt);
+            if (record.LeaseMs != 0)
+                json.WriteNumber(LeaseName, record.LeaseMs);
             json.WriteEndObject();
         }
         line.WriteByte((byte)'\n');
@@ -125,7 +147,7 @@ public static class FirecloudLines
                 throw new ImportLineException(number, "It is not a JSON object.");
             byte[]? key = null,
                 value = null;
-            var expiresAt = 0L;
+            var (version, expiresAt, leaseMs) = (EntryVersion.None, 0L, 0L);
             foreach (var property in json.RootElement.EnumerateObject())
             {
                 switch (property.Name)
@@ -137,23 +159,31 @@ public static class FirecloudLines
                         value = Once(value, property, number);
                         break;
                     case "version":
-                        break; // of another time; the put gets a new one
+                        version = ReadVersion(property.Value, number);
+                        break;
+                    case LeaseName:
+                        leaseMs = ReadLease(property.Value, number);
+                        break;
                     case ExpiryName:
                         expiresAt = Expiry(property.Value, number);
                         break;
                     default:
                         throw new ImportLineException(
                             number,
-                            $"\"{property.Name}\" is not known; there are key, keyBase64, value, valueBase64, version and {ExpiryName}."
+                            $"\"{property.Name}\" is not known; the fields are key, keyBase64, value, valueBase64, version, "
+                                + $"{ExpiryName} and {LeaseName}."
                         );
                 }
             }
             return new BackupRecord(
                 key ?? throw new ImportLineException(number, "It has no key."),
                 value ?? throw new ImportLineException(number, "It has no value."),
-                EntryVersion.None,
+                version,
                 expiresAt
-            );
+            )
+            {
+                LeaseMs = leaseMs,
+            };
         }
         catch (JsonException e)
         {
@@ -187,6 +217,17 @@ public static class FirecloudLines
             ? time
             : throw new ImportLineException(number, $"\"{ExpiryName}\" is no time; give milliseconds since 1970, 1 or more.");
 
+    private static long ReadLease(JsonElement value, long number) =>
+        value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var ms) && ms is > 0 and <= Operation.MostLeaseMs
+            ? ms
+            : throw new ImportLineException(number, $"\"{LeaseName}\" is not a duration; give 1 to {Operation.MostLeaseMs} ms.");
+
+    // The raw text is parsed, because GetString throws for invalid Unicode and a version contains no escapes.
+    private static EntryVersion ReadVersion(JsonElement value, long number) =>
+        EntryVersion.TryParse(Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value).Trim((byte)'"')), out var version)
+            ? version
+            : throw new ImportLineException(number, "\"version\" is not a version such as 1.4.0.9f3c.17; correct or remove it.");
+
     private static string? Wrong(BackupRecord record, ClusterView cluster) =>
         record.Key.Length == 0
             ? "The key is empty; a key has at least one byte."
@@ -216,7 +257,7 @@ public static class FirecloudLines
         }
         try
         {
-            return System.Text.Encoding.UTF8.GetBytes(property.Value.GetString()!);
+            return Encoding.UTF8.GetBytes(property.Value.GetString()!);
         }
         catch (InvalidOperationException)
         {

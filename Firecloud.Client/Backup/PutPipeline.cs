@@ -95,7 +95,7 @@ internal sealed class PutPipeline : IAsyncDisposable
     private async Task PutAsync(BackupRecord record)
     {
         var clock = Stopwatch.StartNew();
-        var put = Operation.Put(record.Value) with { ExpiresAt = record.ExpiresAt };
+        var put = record.ToPut();
         while (true)
         {
             var result = await _client.RunAsync(record.Key, put, OneTry, _stop.Token).ConfigureAwait(false);

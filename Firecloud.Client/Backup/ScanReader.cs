@@ -107,7 +107,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 continue;
             if (key.IsDecided && (key.Value is not null || !withValues))
             {
-                records.Add(new BackupRecord(key.Key.Bytes, key.Value ?? [], key.Version, key.ExpiresAt));
+                records.Add(BackupRecord.Of(key));
                 continue;
             }
             without += key.IsDecided ? 1 : 0;
@@ -258,7 +258,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 .ConfigureAwait(false);
             if (got.Kind == ResultKind.Done)
             {
-                return got.Value is null ? null : new BackupRecord(key.Key.Bytes, got.Value, got.Version, got.ExpiresAt);
+                return got.Value is null ? null : BackupRecord.Of(key.Key, got);
             }
             stop.ThrowIfCancellationRequested();
             if (clock.Elapsed > Patience)

@@ -48,12 +48,14 @@ internal static class BackupCommands
             file
         );
         command.Options.Add(force);
+        var ignoreVersions = AddIgnoreVersions(command);
         command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: true, async (client, progress) =>
                 {
                     var summary = await FirecloudBackup.RestoreAsync(
                         client,
                         parsed.GetValue(file)!,
                         parsed.GetValue(force),
+                        parsed.GetValue(ignoreVersions),
                         progress,
                         stop
                     );
@@ -126,13 +128,20 @@ internal static class BackupCommands
             json,
             file
         );
+        var ignoreVersions = AddIgnoreVersions(command);
         command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: true, async (client, progress) =>
                 {
                     var name = parsed.GetValue(file)!;
                     await using var input = name == Standard ? Console.OpenStandardInput() : Opened(name);
                     try
                     {
-                        var keys = await FirecloudLines.ImportAsync(client, input, progress, stop);
+                        var keys = await FirecloudLines.ImportAsync(
+                            client,
+                            input,
+                            parsed.GetValue(ignoreVersions),
+                            progress,
+                            stop
+                        );
                         return () =>
                             Printer.Answered(parsed.GetValue(json), ExitCodes.Done, $"{keys} lines imported", ("lines", keys));
                     }
@@ -145,6 +154,16 @@ internal static class BackupCommands
                     }
                 }));
         return command;
+    }
+
+    private static Option<bool> AddIgnoreVersions(Command command)
+    {
+        var option = new Option<bool>("--ignore-versions")
+        {
+            Description = "Do not raise the epoch. Versions and fencing tokens may then be lower than those of the old cluster.",
+        };
+        command.Options.Add(option);
+        return option;
     }
 
     private static Command Base(string name, string description, Option<string[]> nodes, Option<bool> json, Argument argument)

@@ -12,8 +12,6 @@ namespace Firecloud.Protocol;
 /// <summary>Stores and votes for one member.</summary>
 internal sealed class Replica
 {
-    private const uint EpochsGivenUp = 1 << 16; // more than any cluster goes through that nobody hears of meanwhile
-
     private readonly int _self;
     private Member _member; // as which it keeps records
     private readonly IRecordStore _store;
@@ -429,7 +427,8 @@ internal sealed class Replica
     private void BeginLaterEpoch()
     {
         var known = _store.Configuration ?? new ConfigurationRecord(_configuration);
-        _store.Configuration = _learned = known.In(known.Configuration.Epoch + EpochsGivenUp) with { Revision = known.Revision };
+        var epoch = known.Configuration.Epoch + Epochs.ForcedRecoveryJump;
+        _store.Configuration = _learned = known.In(epoch) with { Revision = known.Revision };
     }
 
     private void TakeFrom(List<(int Member, object Message)> outbox)

@@ -65,7 +65,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             var entry = (await restored.GetAsync($"k{i}")).Result;
             Assert.Equal(saved.TryGetValue($"k{i}", out var r) ? Encoding.UTF8.GetString(r.Value) : null, entry?.Text);
             // Also of a key that the file does not have: a lock that was deleted before must not give an old fence again.
-            Assert.True((await restored.PutAsync($"k{i}", "next")).Result.Ballot.Round > summary.HighestRound);
+            Assert.True((await restored.PutAsync($"k{i}", "next")).Result.Ballot.Epoch > summary.HighestEpoch);
             Assert.True(entry is null || entry.Version > highest);
         }
         Assert.True((await restored.PutAsync("never seen", "v")).Result > highest);
@@ -183,7 +183,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         var less = await FirecloudBackup.BackupAsync(client, Path.Combine(_folder, "less"));
         await FirecloudBackup.RestoreAsync(local, less.File);
         Assert.Equal(binary, (await local.GetAsync(binary)).Result!.Value.ToArray());
-        Assert.True((await local.PutAsync("x", "y")).Result.Ballot.Round > less.HighestRound);
+        Assert.True((await local.PutAsync("x", "y")).Result.Ballot.Epoch > less.HighestEpoch);
     }
 
     [Fact]

@@ -9,6 +9,17 @@ namespace Firecloud.Tests.Backup;
 
 public sealed class BackupFileTests : IDisposable
 {
+    // These files must stay readable. Never change them; add a new one for each new format.
+    private const string Format1 =
+        "46495245434C424B01000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
+        + "3A3201022900000039BC6C381DE148A70161013101AC02020900000000000000050001620001AC0202090000000000000006"
+        + "F6E19ECCE5EE01030D000000498E60E7F3A29EC6C6B1ABFEF9620203010101AC02";
+
+    private const string Format2 =
+        "46495245434C424B02000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
+        + "3A3201022C0000004BF97AA558EC23940161013101AC02020900000000000000050001620001AC0202090000000000000006"
+        + "F5E19ECCE5EE01B0EA01030D000000498E60E7F3A29EC6C6B1ABFEF9620203010101AC02";
+
     private static readonly BackupHeader Header = new(
         0xC1,
         DateTimeOffset.FromUnixTimeMilliseconds(1_700_000_000_123),
@@ -85,8 +96,8 @@ public sealed class BackupFileTests : IDisposable
     public void Another_format_and_another_file_are_named()
     {
         var newer = File.ReadAllBytes(Write([]));
-        newer[8] = 2;
-        Assert.Contains("has format 2, this program knows format 1", AssertRefused(newer), StringComparison.Ordinal);
+        newer[8] = 3;
+        Assert.Contains("has format 3, but this program reads formats 1 to 2", AssertRefused(newer), StringComparison.Ordinal);
         Assert.Contains(
             "no backup of Firecloud",
             AssertRefused("PK and so on, a file of another kind"u8.ToArray()),
@@ -160,9 +171,38 @@ public sealed class BackupFileTests : IDisposable
         Assert.Equal(paths[1..], Directory.GetFiles(_folder).Order(StringComparer.Ordinal));
     }
 
+    [Theory]
+    [InlineData(Format1, 0)]
+    [InlineData(Format2, 30_000)]
+    public void BackupReader_reads_the_golden_file_of_each_format(string hex, long leaseMs)
+    {
+        var file = Path.Combine(_folder, "golden");
+        File.WriteAllBytes(file, Convert.FromHexString(hex));
+        using var reader = new BackupReader(file);
+        Assert.Equal(GoldenRecords(leaseMs).Select(Text), reader.Records().Select(Text));
+        Assert.Equal(Header with { Members = reader.Header.Members }, reader.Header);
+    }
+
+    [Fact]
+    public void BackupWriter_writes_the_golden_file_of_the_current_format() =>
+        Assert.Equal(Format2, Convert.ToHexString(File.ReadAllBytes(Write(GoldenRecords(30_000)))));
+
+    [Fact]
+    public void Verify_rejects_a_lease_that_no_cluster_accepts()
+    {
+        var bytes = File.ReadAllBytes(Write(GoldenRecords(Operation.MostLeaseMs + 1)));
+        Assert.Contains($"the max is {Operation.MostLeaseMs} ms", AssertRefused(bytes), StringComparison.Ordinal);
+    }
+
     [Fact]
     public void In_a_folder_it_is_named_by_cluster_and_time() =>
         Assert.Equal("firecloud-00000000000000c1-20231114T221320Z.backup", Path.GetFileName(Write([], _folder)));
+
+    private static BackupRecord[] GoldenRecords(long leaseMs) =>
+        [
+            new([0x61], [0x31], new EntryVersion(Highest, 5), 0),
+            new([0x62], [], new EntryVersion(Highest, 6), 4_102_444_800_123) { LeaseMs = leaseMs },
+        ];
 
     private static BackupRecord Random(Random random)
     {
@@ -184,7 +224,7 @@ public sealed class BackupFileTests : IDisposable
     }
 
     private static string Text(BackupRecord r) =>
-        $"{Convert.ToHexString(r.Key)} {Convert.ToHexString(r.Value)} {r.Version} {r.ExpiresAt}";
+        $"{Convert.ToHexString(r.Key)} {Convert.ToHexString(r.Value)} {r.Version} {r.ExpiresAt} {r.LeaseMs}";
 
     private static List<byte[]> Blocks(byte[] file)
     {

@@ -33,7 +33,12 @@ public sealed class BackupCommandTests(SharedCluster shared) : IClassFixture<Sha
 
         var lines = await RunAsync(0, "export", "-");
         Assert.Equal(50, lines.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Length);
-        Assert.Contains("{\"key\":\"key 7\",\"value\":\"välue 7\",\"version\":\"1.", lines.Output, StringComparison.Ordinal);
+        var version = (await shared.Cluster.Client.GetAsync("key 7")).Result!.Version;
+        Assert.Contains(
+            $$"""{"key":"key 7","value":"välue 7","version":"{{version}}"}""",
+            lines.Output,
+            StringComparison.Ordinal
+        );
         Assert.True((await shared.Cluster.Client.DeleteAsync("key 7")).IsDone);
         var imported = await RunAsync(0, lines.Output, ["import", "-"]);
         Assert.Contains("50 lines imported", imported.Output, StringComparison.Ordinal);
@@ -42,7 +47,7 @@ public sealed class BackupCommandTests(SharedCluster shared) : IClassFixture<Sha
         await RunAsync(0, "export", named);
         Assert.All([file, named], f => Assert.Equal(FileModes.OwnFile, FileModes.Of(f)));
         Assert.Contains("is there already", (await RunAsync(2, "export", named)).Errors, StringComparison.Ordinal);
-        await RunAsync(0, "import", named, "--json");
+        await RunAsync(0, "import", named, "--json", "--ignore-versions");
     }
 
     [Fact]

@@ -1,0 +1,102 @@
+using System.Diagnostics;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+
+namespace Firecloud.Client.Backup;
+
+/// <summary>
+/// Raises the epoch of a cluster during one restore or import, so that its versions and fencing tokens are higher than those of
+/// the cluster that the data came from (protocol.md section 9, "Epoch jumps").
+/// </summary>
+/// <param name="client">A client of the target cluster.</param>
+/// <param name="savedAt">The time at which the data was saved, or null if that is unknown.</param>
+internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? savedAt)
+{
+    private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan AdoptionTimeout = TimeSpan.FromSeconds(30);
+    private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
+
+    private readonly DateTimeOffset _startedAt = DateTimeOffset.UtcNow;
+    private long _reached;
+
+    /// <summary>Completes when every later write, from any client and in any shard, gets a version above the old ones.</summary>
+    /// <param name="savedEpoch">An epoch of the old cluster at the time when the data was saved.</param>
+    /// <param name="cancellationToken">Cancels the operation.</param>
+    /// <exception cref="FirecloudException">The epoch could not be raised.</exception>
+    public async Task RaiseAboveAsync(uint savedEpoch, CancellationToken cancellationToken)
+    {
+        var nowMs = _startedAt.ToUnixTimeMilliseconds();
+        var target = Epochs.AfterRestore(savedEpoch, savedAt?.ToUnixTimeMilliseconds() ?? nowMs, nowMs);
+        if (target <= _reached)
+            return;
+        if (target > Epochs.MaxRestored)
+        {
+            throw Failure(
+                target,
+                $"The max is {Epochs.MaxRestored}. The data has epoch {savedEpoch} and the clock shows {_startedAt:u}."
+            );
+        }
+        await ProposeAsync((uint)target, cancellationToken).ConfigureAwait(false);
+        await WaitForQuorumAsync((uint)target, cancellationToken).ConfigureAwait(false);
+
+        // The next restore of the same data must derive its epoch from a later second.
+        while (DateTimeOffset.UtcNow.ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
+            await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+        _reached = target;
+    }
+
+    private static FirecloudException Failure(long epoch, string? reason) =>
+        new(
+            $"The epoch could not be raised to {epoch}, which keeps fencing tokens increasing. {reason} "
+                + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
+        );
+
+    // Any member can propose the change. A failed proposal may still have been chosen, so the epoch is read again.
+    private async Task ProposeAsync(uint epoch, CancellationToken cancellationToken)
+    {
+        var request = new MemberRequest(MemberOrder.RaiseEpoch, "", "", (int)epoch);
+        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+        var members = cluster.Configuration.Members.Where(m => m != Member.Nobody).Select(m => m.ToString());
+        var nodes = new Queue<string>(client.Nodes.Contacts.Union(members));
+        string? refusal = null;
+        string? timeout = null;
+        while (cluster.Configuration.Epoch < epoch)
+        {
+            if (!nodes.TryDequeue(out var node))
+                throw Failure(epoch, refusal ?? timeout);
+            try
+            {
+                var reply = await client.Nodes.OrderAsync(node, request, RequestTimeout).ConfigureAwait(false);
+                if (reply.Done)
+                    return;
+                refusal = reply.Message;
+            }
+            catch (FirecloudException e)
+            {
+                timeout = e.Message;
+            }
+            cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
+        }
+    }
+
+    // A write gets a version above its floor (protocol.md section 6, rule 2). When one write with a floor in the new epoch is
+    // done, a quorum has adopted that epoch, and no shard can choose a version of an earlier one.
+    private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
+    {
+        var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);
+        await client.RaiseFloorsAsync(floor, cancellationToken).ConfigureAwait(false);
+        var unusedKey = $"firecloud restore {Guid.NewGuid():n}";
+        for (var clock = Stopwatch.StartNew(); ; )
+        {
+            var result = await client
+                .RunAsync(unusedKey, Operation.Delete(), RequestTimeout, cancellationToken)
+                .ConfigureAwait(false);
+            if (result.Kind == ResultKind.Done && result.Chosen > floor)
+                return;
+            cancellationToken.ThrowIfCancellationRequested();
+            if (clock.Elapsed > AdoptionTimeout)
+                throw Failure(epoch, result.Message);
+            await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+        }
+    }
+}

@@ -1,0 +1,152 @@
+// RecordRoundTripTests.cs - a record passes through every step of backup and restore, or export and import, without a network.
+using System.Collections.Concurrent;
+using System.Reflection;
+using CsCheck;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Protocol;
+using Xunit;
+using Record = Firecloud.Protocol.Record;
+
+namespace Firecloud.Tests.Backup;
+
+public sealed class RecordRoundTripTests : IDisposable
+{
+    private const long WrittenAtMs = 1_700_000_000_000;
+    private const long RestoredAtMs = 1_800_000_000_000;
+
+    // The restored cluster assigns new versions, and the deduplication state is only valid in the cluster that created it.
+    private static readonly string[] ClusterSpecific =
+    [
+        nameof(Record.Version),
+        nameof(Record.Modified),
+        nameof(Record.Writers),
+        nameof(Record.Forgotten),
+        nameof(Record.PackedWriters),
+        nameof(Record.KeepsPrevious),
+        nameof(Record.Previous),
+    ];
+
+    // A property that is added to Record is compared automatically, and the test fails until Writes generates it.
+    private static readonly PropertyInfo[] Attributes =
+    [
+        .. typeof(Record)
+            .GetProperties(BindingFlags.Instance | BindingFlags.Public | BindingFlags.NonPublic)
+            .Where(p => p.CanWrite && !ClusterSpecific.Contains(p.Name)),
+    ];
+
+    private static readonly Gen<byte[]> Values = Gen.OneOf(
+        Gen.Byte.Array[0, 40],
+        Gen.String.AlphaNumeric.Select(Make.Bytes),
+        Gen.Select(Gen.Byte.Array[0, 8], Gen.Byte.Array[0, 8], (name, value) => HashValue.Of([(name, value)]))
+    );
+
+    private static readonly Gen<long> Durations = Gen.Long[1, Operation.MostLeaseMs];
+
+    private static readonly Gen<Operation> Writes = Gen.OneOf(
+        Values.Select(value => Operation.Put(value)),
+        Gen.Select(Values, Gen.Long[WrittenAtMs + 1, long.MaxValue], (value, at) => Operation.Put(value) with { ExpiresAt = at }),
+        Gen.Select(Values, Durations, (value, ms) =>
+            FirecloudClient.Put(value, Expiry.WhenIdleFor(TimeSpan.FromMilliseconds(ms)))
+        ),
+        Gen.Select(Values, Durations, (name, ms) => LockOperations.Take(name) with { ExpiresAt = ms, ExpiresFromNow = true })
+    );
+
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
+
+    public enum ReadPath
+    {
+        Scan,
+        GetAtOwner,
+        QuorumRead,
+    }
+
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
+
+    [Theory]
+    [InlineData(ReadPath.Scan, false)]
+    [InlineData(ReadPath.Scan, true)]
+    [InlineData(ReadPath.GetAtOwner, false)]
+    [InlineData(ReadPath.GetAtOwner, true)]
+    [InlineData(ReadPath.QuorumRead, false)]
+    [InlineData(ReadPath.QuorumRead, true)]
+    public void Record_keeps_every_attribute_through_backup_and_export(ReadPath path, bool asJson)
+    {
+        var generated = new ConcurrentDictionary<string, bool>();
+        Writes.Sample(write =>
+        {
+            var source = Apply(write, WrittenAtMs);
+            var saved = Read(source, path);
+            var restored = Stored(Apply((asJson ? ThroughJson(saved) : ThroughFile(saved)).ToPut(), RestoredAtMs));
+
+            // A lease restarts at the restore, as if the same write were made then. Nothing else depends on the time.
+            var expected = Stored(Apply(write, RestoredAtMs));
+            Assert.Equal(Attributes.Select(a => Describe(a, expected)), Attributes.Select(a => Describe(a, restored)));
+            foreach (var attribute in Attributes.Where(a => Describe(a, expected) != Describe(a, Record.None)))
+                generated[attribute.Name] = true;
+        });
+        Assert.Equal(Attributes.Select(a => a.Name).Order(), generated.Keys.Order());
+    }
+
+    private static string Describe(PropertyInfo attribute, Record record) =>
+        attribute.GetValue(record) is byte[] bytes
+            ? $"{attribute.Name} = 0x{Convert.ToHexString(bytes)}"
+            : $"{attribute.Name} = {attribute.GetValue(record)}";
+
+    private static T OverWire<T>(T message)
+        where T : class
+    {
+        var codec = new Codec(members: 4, shards: 1);
+        return (T)codec.Decode(codec.Encode(message));
+    }
+
+    private static Record Stored(OwnerBench cluster) => cluster.Replicas.Stores[0].Get(0, Make.Key).Record;
+
+    private static OwnerBench Apply(Operation write, long wallMs)
+    {
+        var owner = new OwnerBench().Own();
+        owner.Proposer.Context.WallMs = wallMs;
+        var received = OverWire(new RequestBatch(1, 1, [Make.Request(1, write)])).Requests[0].Operation;
+        Assert.Equal(Outcome.Applied, owner.Run(1, received).Outcome);
+        return owner;
+    }
+
+    private static BackupRecord Read(OwnerBench owner, ReadPath path)
+    {
+        var replicas = owner.Replicas;
+        if (path != ReadPath.Scan)
+        {
+            var coordinator = path == ReadPath.GetAtOwner ? owner : new OwnerBench(replicas, self: 1);
+            var reply = coordinator.Run(2, Operation.Get with { ReturnsExpiry = true });
+            return BackupRecord.Of(Make.Key, OperationResult.Of(OverWire(new ReplyBatch(0, [reply])).Replies[0]));
+        }
+        var scan = new Scan(replicas.Configuration);
+        for (var member = 0; member < replicas.Stores.Length; member++)
+        {
+            scan.Join(member);
+            var request = new ScanQuestion(1, 0, scan.Next(member), WithValues: true);
+            Assert.True(
+                scan.Add(OverWire(ScanServer.Read(replicas.Stores[member], replicas.Configuration, member, request, 4096)))
+            );
+        }
+        return BackupRecord.Of(Assert.Single(scan.Take(int.MaxValue)));
+    }
+
+    private static BackupRecord ThroughJson(BackupRecord record)
+    {
+        using var line = new MemoryStream();
+        FirecloudLines.Write(line, record);
+        return FirecloudLines.Read(line.ToArray(), 1);
+    }
+
+    private BackupRecord ThroughFile(BackupRecord record)
+    {
+        using var writer = new BackupWriter(Path.Combine(_directory, Path.GetRandomFileName()));
+        writer.Begin(new BackupHeader(1, DateTimeOffset.UnixEpoch, 1, 1, [("a:1", 1)]));
+        writer.Add(record);
+        using var reader = new BackupReader(writer.Complete(DateTimeOffset.UnixEpoch, default).File);
+        return Assert.Single(reader.Records());
+    }
+}

@@ -1,0 +1,132 @@
+// RestoreFencingTests.cs - fencing tokens continue to increase when data moves into a new cluster.
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Cluster;
+using Xunit;
+
+namespace Firecloud.Tests.Backup;
+
+[Trait("Needs", "nodes")]
+public sealed class RestoreFencingTests : IDisposable
+{
+    private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
+
+    public void Dispose() => Directory.Delete(_directory, recursive: true);
+
+    [Fact]
+    public async Task Restore_issues_higher_tokens_after_a_master_move_and_a_forced_recovery_in_each_generation()
+    {
+        var (backup, lastToken) = (default(string), "");
+        for (var generation = 0; generation < 3; generation++)
+        {
+            await using var cluster = await TestCluster.StartAsync();
+            await using (var client = await FirecloudClient.ConnectAsync(cluster.NameOf(2)))
+            {
+                if (backup is not null)
+                    await FirecloudBackup.RestoreAsync(client, backup);
+                var summary = await FirecloudBackup.BackupAsync(client, _directory);
+                Assert.Equal(0, summary.Records);
+                backup = summary.File;
+            }
+            lastToken = await LockAsync(cluster, above: lastToken);
+            if (generation == 2)
+                break;
+            await MemberTests.OrderAsync(cluster, 0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
+            lastToken = await LockAsync(cluster, above: lastToken);
+            await ForceRecoveryAsync(cluster);
+            lastToken = await LockAsync(cluster, above: lastToken);
+        }
+    }
+
+    [Fact]
+    public async Task Restore_of_the_same_backup_issues_higher_tokens_the_second_time()
+    {
+        var backup = WriteBackup(epoch: 1);
+        await using var first = await TestCluster.StartAsync([1, 1, 1]);
+        await using var second = await TestCluster.StartAsync([1, 1, 1]);
+        var epochs = new List<uint>();
+        foreach (var cluster in new[] { first, second })
+        {
+            await using var client = FirecloudClient.For(cluster.System(0));
+            await FirecloudBackup.RestoreAsync(client, backup);
+            epochs.Add((await client.PutAsync("key", "value")).Result.Ballot.Epoch);
+        }
+        Assert.True(epochs[1] > epochs[0], $"The epochs are {epochs[0]} and {epochs[1]}.");
+    }
+
+    [Fact]
+    public async Task Import_issues_higher_tokens_than_the_exported_cluster()
+    {
+        using var lines = new MemoryStream();
+        string lastToken;
+        await using (var source = await TestCluster.StartAsync([1, 1, 1]))
+        {
+            await using var exporter = await FirecloudClient.ConnectAsync(source.NameOf(0));
+            Assert.True((await exporter.PutAsync("key", "value")).IsDone);
+            await FirecloudLines.ExportAsync(exporter, lines);
+            await MemberTests.OrderAsync(source, 0, new MemberRequest(MemberOrder.MoveMaster, source.NameOf(1), ""));
+            lastToken = await LockAsync(source, above: "");
+        }
+        await using var target = await TestCluster.StartAsync([1, 1, 1]);
+        await using var importer = await FirecloudClient.ConnectAsync(target.NameOf(0));
+        lines.Position = 0;
+        await FirecloudLines.ImportAsync(importer, lines);
+        await LockAsync(target, above: lastToken);
+    }
+
+    [Fact]
+    public async Task Restore_is_refused_at_the_epoch_limit_and_succeeds_with_a_member_down()
+    {
+        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        var exhausted = WriteBackup(Epochs.MaxRestored);
+        var refused = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, exhausted));
+        Assert.False(refused.MayHaveHappened);
+        Assert.Contains("--ignore-versions", refused.Message, StringComparison.Ordinal);
+        Assert.Null((await client.GetAsync("key")).Result);
+        await FirecloudBackup.RestoreAsync(client, exhausted, ignoreVersions: true);
+        Assert.Equal(1u, (await client.GetAsync("key")).Result!.Version.Ballot.Epoch);
+
+        const uint highEpoch = Epochs.MaxRestored - (2 * Epochs.RestoreJump);
+        await cluster.CrashAsync(0);
+        await FirecloudBackup.RestoreAsync(client, WriteBackup(highEpoch), force: true);
+        var restored = (await client.GetAsync("key")).Result!;
+        Assert.InRange(restored.Version.Ballot.Epoch, highEpoch + Epochs.RestoreJump, Epochs.MaxRestored);
+        Assert.True((await client.GetAndRenewAsync("key")).Result!.Version > restored.Version, "The lease was not restored.");
+    }
+
+    // Each call uses a new client, so that the result cannot depend on what the restoring client remembers.
+    private static async Task<string> LockAsync(TestCluster cluster, string above)
+    {
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await using var held = await client.LockAsync("lock", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
+        Assert.True(string.CompareOrdinal(held.Token, above) > 0, $"The token {held.Token} is not above {above}.");
+        return held.Token;
+    }
+
+    private static async Task ForceRecoveryAsync(TestCluster cluster)
+    {
+        var epoch = 0u;
+        await cluster.UntilAsync(2, s => (epoch = s.Epoch) > 0);
+        await cluster.CrashAsync(0);
+        await cluster.CrashAsync(1);
+        cluster.StartNode(0);
+        cluster.StartNode(1);
+        await cluster.UntilAsync(1, s =>
+            s.Epoch == epoch && s.State == "recovering" && s.Why!.Contains("needs the memory", StringComparison.Ordinal)
+        );
+        await cluster.Node(1).ForceRecoveryAsync(TimeSpan.FromSeconds(5));
+        for (var node = 0; node < cluster.Count; node++)
+            await cluster.UntilAsync(node, s => s.Epoch > epoch && s.Members.All(m => m.Voting));
+    }
+
+    private string WriteBackup(uint epoch)
+    {
+        using var writer = new BackupWriter(Path.Combine(_directory, $"epoch-{epoch}"));
+        writer.Begin(new BackupHeader(1, DateTimeOffset.UtcNow, epoch, 256, [("a:1", 1)]));
+        writer.Add(new BackupRecord("key"u8.ToArray(), [], default, ExpiresAt: 1) { LeaseMs = 600_000 });
+        return writer.Complete(DateTimeOffset.UtcNow, new Ballot(epoch, 1, 0, 1)).File;
+    }
+}

@@ -1,0 +1,49 @@
+// EpochsTests.cs - the bounds that docs/runbook.md states under "Fencing tokens after data loss".
+using CsCheck;
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Protocol;
+
+public class EpochsTests
+{
+    private static readonly DateTimeOffset Start = new(2027, 1, 1, 0, 0, 0, TimeSpan.Zero);
+
+    private static readonly Gen<uint> AnyEpoch = Gen.OneOf(Gen.UInt[1, 100], Gen.UInt[1, uint.MaxValue]);
+
+    [Fact]
+    public void AfterRestore_exceeds_255_forced_recoveries_and_1023_steps_whatever_the_clocks_show() =>
+        Gen.Select(AnyEpoch, Gen.DateTimeOffset, Gen.DateTimeOffset)
+            .Sample(
+                (epoch, savedAt, now) => AfterRestore(epoch, savedAt, now) > epoch + (255L * Epochs.ForcedRecoveryJump) + 1023
+            );
+
+    [Fact]
+    public void AfterRestore_of_the_same_backup_gains_one_epoch_per_second() =>
+        Gen.Select(AnyEpoch, Gen.Int[0, 100_000_000], Gen.Int[1, 100_000_000])
+            .Sample(
+                (epoch, age, pause) =>
+                    AfterRestore(epoch, Start, Start.AddSeconds(age + pause))
+                    == AfterRestore(epoch, Start, Start.AddSeconds(age)) + pause
+            );
+
+    [Fact]
+    public void AfterRestore_orders_different_backups_of_a_never_restored_cluster_by_the_time_of_the_restore()
+    {
+        var newerBackup = AfterRestore(5000, Start.AddDays(-1), Start);
+        var olderBackup = AfterRestore(1, Start.AddDays(-30), Start.AddSeconds(1));
+        Assert.True(olderBackup > newerBackup);
+    }
+
+    [Fact]
+    public void AfterRestore_allows_7900_successive_generations()
+    {
+        var epoch = 1L;
+        for (var generation = 0; generation < 7900; generation++)
+            epoch = AfterRestore((uint)epoch + 2, Start.AddMinutes(generation), Start.AddMinutes(generation + 1));
+        Assert.InRange(epoch, 7900L * Epochs.RestoreJump, Epochs.MaxRestored);
+    }
+
+    private static long AfterRestore(uint epoch, DateTimeOffset savedAt, DateTimeOffset now) =>
+        Epochs.AfterRestore(epoch, savedAt.ToUnixTimeMilliseconds(), now.ToUnixTimeMilliseconds());
+}
