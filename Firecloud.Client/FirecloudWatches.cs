@@ -242,9 +242,8 @@ public static class FirecloudWatches
                     throw new FirecloudException("The client was closed.");
                 var reads = left.Zip(results).ToArray();
                 done.AddRange(reads.Where(r => r.Second.Kind == ResultKind.Done));
-                var failed = Array.FindAll(
-                    reads,
-                    r => r.Second is { Kind: not ResultKind.Done, Reason: not RefusalReason.BadRequest }
+                var failed = Array.FindAll(reads, r =>
+                    r.Second is { Kind: not ResultKind.Done, Reason: not RefusalReason.BadRequest }
                 );
                 if (failed.Length == 0)
                     return done;
