@@ -216,7 +216,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     private static InvalidAssociationException NoAssociation(Address remote, string reason) =>
         new($"No association with {remote}: {reason}.");
 
-    private static async Task<IPAddress> Resolve(string host)
+    internal static async Task<IPAddress> Resolve(string host)
     {
         if (IPAddress.TryParse(host, out var literal) && literal.AddressFamily == AddressFamily.InterNetwork)
             return literal;

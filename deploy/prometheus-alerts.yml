@@ -22,6 +22,19 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "One more failure can stop the cluster."
+      - alert: FirecloudMemberNotVoting
+        expr: firecloud_member_voting == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.firecloud_member }} does not vote, or is unreachable from {{ $labels.instance }}."
+          description: "Run firecloud doctor."
+      - alert: FirecloudMembershipChangeStalled
+        expr: max(firecloud_members_changing) == 1
+        for: 1h
+        labels: { severity: warning }
+        annotations:
+          summary: "A membership change has been in progress for an hour."
       - alert: FirecloudLinkCut
         expr: firecloud_link_relays != 0
         for: 5m

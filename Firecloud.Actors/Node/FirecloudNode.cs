@@ -20,7 +20,11 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     {
         var boot = RandomId.Draw();
         var store = OpenStore(settings, boot);
-        CheckPlace(settings, store);
+        if (ValidateMembership(settings, store.Configuration, store.Identity) is { } error)
+        {
+            store.Dispose();
+            throw new StoreRefusedException(error);
+        }
         _context = new NodeContext(settings, store.Configuration, boot, Logging.GetLogger(system, typeof(FirecloudNode)));
         var (context, openAgain) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         var adopted = (Action<NodeContext>)(next => _context = next);
@@ -145,6 +149,16 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         return isPage ? (ScanAnswer)message : null;
     }
 
+    /// <summary>Runs the checks that a start applies to the data directory, without changing it.</summary>
+    /// <exception cref="StoreRefusedException">A start would fail.</exception>
+    /// <exception cref="DamagedStoreException">A start would move the store aside.</exception>
+    internal static void InspectStore(NodeSettings settings)
+    {
+        var stored = RocksFolder.Inspect(settings.Storage.OptionsFor(settings.Self, settings.Configuration));
+        if (stored is var (record, identity) && ValidateMembership(settings, record, identity) is { } error)
+            throw new StoreRefusedException(error);
+    }
+
     private static IOpenStore OpenStore(NodeSettings settings, ulong boot)
     {
         var (storage, configuration) = (settings.Storage, settings.Configuration);
@@ -154,32 +168,27 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     }
 
     // What the cluster decided counts; of the settings only who this node is.
-    private static void CheckPlace(NodeSettings settings, IOpenStore store)
+    private static string? ValidateMembership(NodeSettings settings, ConfigurationRecord? record, StoreIdentity identity)
     {
-        if (store.Configuration is not { } record)
-            return;
+        if (record is null)
+            return null;
         var members = record.Configuration.Members;
         var own = settings.Self < members.Count ? members[settings.Self] : Protocol.Member.Nobody;
         var place = members.ToList().FindIndex(m => m.IsAt(settings.Address));
-        var (isThere, isItsMemory) = (place == settings.Self, store.Identity.IsWhole && store.Identity.Since == own.Since);
-        if (isThere && (isItsMemory || !store.Identity.IsWhole))
-            return;
+        var (isThere, isItsMemory) = (place == settings.Self, identity.IsWhole && identity.Since == own.Since);
+        if (isThere && (isItsMemory || !identity.IsWhole))
+            return null;
         // The same memory at another address: it waits until the cluster knows that.
         if (place < 0 && own != Protocol.Member.Nobody && isItsMemory)
-            return;
-        store.Dispose();
+            return null;
         if (isThere)
         {
-            throw new StoreRefusedException(
-                $"{settings.Storage.Folder} is of {settings.Address} before it was removed; since then it is a member anew, and needs an empty folder."
-            );
+            return $"{settings.Storage.Folder} is of {settings.Address} before it was removed; since then it is a member anew, and needs an empty folder.";
         }
-        throw new StoreRefusedException(
-            place < 0
-                ? $"{settings.Address} is no member of this cluster any more; since {record.Configuration}. To bring the machine back: firecloud member add, "
-                    + $"and an empty folder instead of {settings.Storage.Folder}."
-                : $"{settings.Address} is member {place} of this cluster, and not {settings.Self}: set firecloud.node."
-        );
+        return place < 0
+            ? $"{settings.Address} is no member of this cluster any more; since {record.Configuration}. To bring the machine back: firecloud member add, "
+                + $"and an empty folder instead of {settings.Storage.Folder}."
+            : $"{settings.Address} is member {place} of this cluster, and not {settings.Self}: set firecloud.node.";
     }
 
     private sealed class Provider : ExtensionIdProvider<FirecloudNode>

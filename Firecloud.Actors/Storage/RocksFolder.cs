@@ -4,6 +4,7 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using RocksDbSharp;
 
@@ -17,6 +18,7 @@ internal sealed class RocksFolder : IDisposable
     private readonly WriteOptions _toDisk = new WriteOptions().SetSync(true);
     private readonly ReadOptions _pastCache = new ReadOptions().SetFillCache(false).SetVerifyChecksums(true);
     private readonly RocksBatch _batch;
+    private readonly bool _isReadOnly;
     private readonly long _writeBuffer;
     private readonly TimeSpan _leftoversAfter;
     private readonly Stopwatch _sinceFlush = Stopwatch.StartNew();
@@ -24,18 +26,22 @@ internal sealed class RocksFolder : IDisposable
     private ulong _batches;
     private long _garbage; // and of records that these replaced
 
-    public RocksFolder(RocksStoreOptions options)
+    public RocksFolder(RocksStoreOptions options, bool isReadOnly = false)
     {
+        _isReadOnly = isReadOnly;
         _batch = new RocksBatch(Votes.MaxMembers, options.Shards);
         Leaves = new LeafJournal(options.Shards, options.LeafRows, options.LeavesPerRow);
         (_folder, _writeBuffer, _leftoversAfter) = (options.Folder, options.OwnWriteBufferBytes, options.FlushLeftoversAfter);
-        var mark = StoreFolder.Prepare(_folder);
+        var mark = StoreFolder.Prepare(_folder, isReadOnly);
         try
         {
-            _db = RocksDb.Open(RocksTuning.Options(options, mayBeNew: mark is { Number: 0 }), _folder);
+            var tuning = RocksTuning.Options(options, mayBeNew: !isReadOnly && mark is { Number: 0 });
+            _db = isReadOnly ? RocksDb.OpenReadOnly(tuning, _folder, false) : RocksDb.Open(tuning, _folder);
             _mark = CheckMark(mark);
             Header = CheckHeader(options);
             CheckEnd();
+            if (isReadOnly)
+                return;
             Space = new DiskSpace(_folder, options.ReserveBytes, _writeBuffer);
             if (_mark.Number < Batches)
                 _mark.Write(Batches); // what was read from the log is synced by now
@@ -66,9 +72,29 @@ internal sealed class RocksFolder : IDisposable
         return folder;
     }
 
+    /// <summary>Runs the checks of opening a store without writing to its directory.</summary>
+    /// <returns>The stored membership and the store's identity; null if a start would begin with an empty store.</returns>
+    /// <exception cref="StoreRefusedException">A start would fail.</exception>
+    /// <exception cref="DamagedStoreException">A start would move the store aside.</exception>
+    public static (ConfigurationRecord? Record, StoreIdentity Identity)? Inspect(RocksStoreOptions options)
+    {
+        options.Check();
+        if (!StoreFolder.HasDatabase(options.Folder))
+        {
+            if (Path.Exists(options.Folder))
+                StoreFolder.Prepare(options.Folder, isReadOnly: true)?.Dispose();
+            return null;
+        }
+        using var folder = new RocksFolder(options, isReadOnly: true);
+        if (folder.Header.Identity.IsRecovering)
+            return null;
+        var key = RocksLayout.KeyOf(RocksTable.Configuration);
+        return (folder.Read(key, Votes.MaxMembers, options.Shards, ConfigurationCodec.Read), folder.Header.Identity);
+    }
+
     public RocksHeader Header { get; }
 
-    public DiskSpace Space { get; }
+    public DiskSpace Space { get; } = null!; // Inspect opens read-only and never uses it.
 
     public LeafJournal Leaves { get; }
 
@@ -340,7 +366,8 @@ internal sealed class RocksFolder : IDisposable
         foreach (var (key, _) in Scan([]))
             throw new DamagedStoreException($"{_folder} has no header, but {Place(key)}.");
         CheckEnd();
-        Write(new RocksChanges { Header = mine });
+        if (!_isReadOnly)
+            Write(new RocksChanges { Header = mine });
         return mine;
     }
 

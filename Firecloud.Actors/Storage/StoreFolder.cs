@@ -115,24 +115,50 @@ internal static partial class StoreFolder
     }
 
     /// <summary>Makes the folder where it does not exist, and checks what can be checked before it is opened.</summary>
+    /// <param name="folder">The data directory.</param>
+    /// <param name="isReadOnly">If true, the directory must exist and is only checked.</param>
     /// <returns>How far it was synced; null where nothing says so.</returns>
-    internal static SyncedMark? Prepare(string folder)
+    internal static SyncedMark? Prepare(string folder, bool isReadOnly = false)
     {
         if (File.Exists(folder))
             throw new StoreRefusedException($"{folder} is a file. The store needs a folder.");
         try
         {
-            if (!Directory.Exists(folder))
-                Create(folder);
-            KeepPrivate(folder);
+            if (!isReadOnly)
+            {
+                if (!Directory.Exists(folder))
+                    Create(folder);
+                KeepPrivate(folder);
+            }
             var damage = Path.Combine(folder, DamageName);
             if (File.Exists(damage))
                 throw new DamagedStoreException($"{folder} was marked as damaged: {File.ReadAllText(damage)}");
-            return File.Exists(Path.Combine(folder, "CURRENT")) ? SyncedMark.Open(folder) : PrepareNew(folder);
+            return HasDatabase(folder) ? SyncedMark.Open(folder) : PrepareNew(folder, isReadOnly);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new StoreRefusedException($"{folder} can't be used: {e.Message}", e);
+        }
+    }
+
+    /// <summary>Returns true if the directory contains a RocksDB database.</summary>
+    internal static bool HasDatabase(string folder) => File.Exists(Path.Combine(folder, "CURRENT"));
+
+    /// <summary>Returns true if another process holds RocksDB's lock on the directory. Only Linux supports this check.</summary>
+    internal static bool IsLocked(string folder)
+    {
+        if (!OperatingSystem.IsLinux())
+            return false;
+        try
+        {
+            using var file = new FileStream(Path.Combine(folder, "LOCK"), FileMode.Open, FileAccess.Read, FileShare.ReadWrite);
+            file.Lock(0, 1);
+            return false;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            const int WouldBlock = 11; // EAGAIN
+            return e.HResult == WouldBlock;
         }
     }
 
@@ -183,13 +209,15 @@ internal static partial class StoreFolder
         }
     }
 
-    private static SyncedMark PrepareNew(string folder)
+    private static SyncedMark? PrepareNew(string folder, bool isReadOnly)
     {
         var names = Directory.EnumerateFileSystemEntries(folder).Select(f => Path.GetFileName(f)).ToList();
         var foreign = names.Find(f => !NewFolder.Contains(f));
         var mark = SyncedMark.Open(folder);
         if (foreign is null && mark is null or { Number: 0 })
         {
+            if (isReadOnly)
+                return mark;
             mark ??= SyncedMark.Create(folder);
             SyncFolder(folder);
             return mark;

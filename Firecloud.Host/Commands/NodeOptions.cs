@@ -41,7 +41,7 @@ internal static class NodeOptions
     {
         try
         {
-            layers = Read(parsed);
+            layers = Read(parsed, parsed.GetValue(ConfigFile), parsed.GetValue(Original) ?? []);
             return true;
         }
         catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
@@ -52,13 +52,10 @@ internal static class NodeOptions
         }
     }
 
-    /// <summary>A file and the environment.</summary>
-    /// <exception cref="ConfigurationException">One of them can't be read.</exception>
-    public static IReadOnlyList<SettingsLayer> Read(string file) => [.. OfEnvironment(), new(file, ConfigFiles.Read(file))];
-
-    private static List<SettingsLayer> Read(ParseResult parsed)
+    /// <summary>Reads the settings from the command line, the environment and a file, the strongest first.</summary>
+    /// <exception cref="ConfigurationException">A source cannot be read.</exception>
+    public static IReadOnlyList<SettingsLayer> Read(ParseResult parsed, string? file, string[] original)
     {
-        var (file, original) = (parsed.GetValue(ConfigFile), parsed.GetValue(Original) ?? []);
         var variables = OfEnvironment();
         if (file is null == (original.Length == 0) && (file is not null || variables.Count == 0))
         {

@@ -26,11 +26,20 @@ internal static class RunCommand
         );
     }
 
+    /// <summary>Builds and validates the configuration that a node starts with.</summary>
+    /// <exception cref="ConfigurationException">A setting is invalid.</exception>
+    public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
+        FirecloudNode.SystemConfig(SettingsLayer.Join(layers).WithFallback(NodeLog.Config));
+
+    /// <summary>Returns the exception whose message explains a failed start.</summary>
+    public static Exception CauseOf(Exception e) =>
+        e is StoreRefusedException or RespStartException or ConfigurationException ? e : e.GetBaseException();
+
     private static Config? SystemConfig(IReadOnlyList<SettingsLayer> layers)
     {
         try
         {
-            return FirecloudNode.SystemConfig(SettingsLayer.Join(layers).WithFallback(NodeLog.Config));
+            return BuildConfig(layers);
         }
         catch (ConfigurationException e)
         {
@@ -64,8 +73,7 @@ internal static class RunCommand
         }
         catch (Exception e)
         {
-            var cause = e is StoreRefusedException or RespStartException or ConfigurationException ? e : e.GetBaseException();
-            Printer.Error($"node {settings.Self} can't start: {cause.Message}");
+            Printer.Error($"node {settings.Self} can't start: {CauseOf(e).Message}");
             return ExitCodes.CannotStart;
         }
     }

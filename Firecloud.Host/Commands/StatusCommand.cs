@@ -1,7 +1,7 @@
 using System.CommandLine;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
-using Firecloud.Protocol;
+using Firecloud.Host.Doctor;
 using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
@@ -13,7 +13,7 @@ internal static class StatusCommand
 
     public static Command Create(Option<string[]> nodes, Option<bool> json, Option<int> timeout)
     {
-        var command = new Command("status", "Print what each node says. Exit code 1 when one does not serve or does not answer.");
+        var command = new Command("status", "Print the status of all members. Exit code 1 if any of them has a fault.");
         command.Options.Add(nodes);
         command.Options.Add(json);
         command.Options.Add(timeout);
@@ -40,12 +40,16 @@ internal static class StatusCommand
         try
         {
             await using var client = await FirecloudClient.ConnectAsync(nodes, options);
-            var answers = await AskAsync(client, nodes, time);
+            var survey = await SurveyAsync(client, nodes, time);
+            var faults = ClusterChecks.FindFaults(survey.Nodes);
             if (json)
-                Console.WriteLine(new JsonArray([.. answers.Select(ToJson)]).ToJsonString(new() { WriteIndented = true }));
+            {
+                var all = new JsonArray([.. survey.Nodes.Select(n => ToJson(n, faults))]);
+                Console.WriteLine(all.ToJsonString(new() { WriteIndented = true }));
+            }
             else
-                StatusTable.Print(answers);
-            return answers.All(a => a.Status is { Serving: true }) ? ExitCodes.Done : ExitCodes.No;
+                StatusTable.Print(survey, faults);
+            return faults.Count == 0 ? ExitCodes.Done : ExitCodes.No;
         }
         catch (FirecloudException e)
         {
@@ -61,36 +65,33 @@ internal static class StatusCommand
     )
     {
         await using var client = FirecloudClient.Create(nodes, options);
+        IReadOnlyList<string> seeds = nodes;
         while (!stop.IsCancellationRequested)
         {
-            var answers = await AskAsync(client, nodes, time);
+            var survey = await SurveyAsync(client, seeds, time);
+            // The learned members keep the view complete when the named nodes fail.
+            if (survey.Members.Count > 0)
+                seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
             AnsiConsole.Clear(); // nothing where the output is no terminal
-            StatusTable.Print(answers);
+            StatusTable.Print(survey, ClusterChecks.FindFaults(survey.Nodes));
             await Task.Delay(1000, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
         return ExitCodes.Done;
     }
 
-    private static Task<(string Node, NodeStatus? Status)[]> AskAsync(FirecloudClient client, string[] nodes, TimeSpan time)
-    {
-        var patience = time < TimeSpan.FromSeconds(1) ? time : TimeSpan.FromSeconds(1);
-        return Task.WhenAll(nodes.Select(n => AskAsync(client, n, patience)));
-    }
+    /// <summary>Collects the status of all members.</summary>
+    /// <param name="client">The client.</param>
+    /// <param name="nodes">The addresses to start from.</param>
+    /// <param name="time">The value of --timeout, which can shorten the wait for an unresponsive node.</param>
+    public static Task<ClusterSurvey> SurveyAsync(FirecloudClient client, IReadOnlyList<string> nodes, TimeSpan time) =>
+        ClusterSurvey.RunAsync(client, nodes, time < ClusterSurvey.Timeout ? time : ClusterSurvey.Timeout, null, default);
 
-    private static async Task<(string Node, NodeStatus? Status)> AskAsync(FirecloudClient client, string node, TimeSpan patience)
+    private static JsonNode ToJson(Examined node, IReadOnlyList<Finding> faults)
     {
-        try
-        {
-            return (node, await client.StatusAsync(node, patience));
-        }
-        catch (FirecloudException)
-        {
-            return (node, null);
-        }
+        var json = node.Status is null
+            ? new JsonObject { ["address"] = node.Node, ["state"] = "silent" }
+            : JsonNode.Parse(node.Status.ToJson())!;
+        json["problems"] = new JsonArray([.. faults.Where(f => f.Where == node.Node).Select(f => (JsonNode)f.What)]);
+        return json;
     }
-
-    private static JsonNode? ToJson((string Node, NodeStatus? Status) answer) =>
-        answer.Status is null
-            ? new JsonObject { ["address"] = answer.Node, ["state"] = "silent" }
-            : JsonNode.Parse(answer.Status.ToJson());
 }

@@ -1,3 +1,4 @@
+using Firecloud.Host.Doctor;
 using Firecloud.Protocol;
 using Spectre.Console;
 
@@ -9,22 +10,23 @@ internal static class StatusTable
     // Where the output is no terminal, nothing is to be broken into lines.
     private const int EndlessWidth = 1000;
 
-    /// <param name="answers">Who was asked, and what came; null: nothing.</param>
-    public static void Print(IReadOnlyList<(string Node, NodeStatus? Status)> answers)
+    /// <param name="survey">The statuses of the members.</param>
+    /// <param name="faults">The faults to list below the table.</param>
+    public static void Print(ClusterSurvey survey, IReadOnlyList<Finding> faults)
     {
         if (Console.IsOutputRedirected)
             AnsiConsole.Profile.Width = EndlessWidth;
-        var members = answers.FirstOrDefault(a => a.Status is not null).Status?.Members ?? [];
+        var members = survey.Members;
         var table = new Table().Border(TableBorder.None).AddColumns("node", "state", "votes in reach", "keys", "owns");
         foreach (var member in members)
             table.AddColumn($"to n{member.Node}");
         foreach (var column in table.Columns)
             column.PadRight(2).NoWrap();
-        foreach (var (node, status) in answers)
+        foreach (var (node, status, _, _) in survey.Nodes)
             table.AddRow(status is null ? [node.EscapeMarkup(), "[red]silent[/]"] : [.. Row(status, members)]);
         AnsiConsole.Write(table);
-        foreach (var status in answers.Select(a => a.Status).Where(s => s?.Why is not null))
-            AnsiConsole.MarkupLineInterpolated($"[yellow]{status!.Address}: {status.Why}[/]");
+        foreach (var fault in faults)
+            AnsiConsole.MarkupLineInterpolated($"[yellow]{fault.Where}: {fault.What}[/]");
         if (members.Count == 0)
             return;
         AnsiConsole.WriteLine();

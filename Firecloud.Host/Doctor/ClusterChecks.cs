@@ -29,10 +29,7 @@ internal static class ClusterChecks
         var answering = nodes.Where(n => n.Status is not null).ToList();
         return
         [
-            .. nodes
-                .Except(answering)
-                .Select(n => new Finding(n.Node, "It does not answer.", "Start it; look at the last lines of its log.")),
-            .. Clusters(answering),
+            .. FindFaults(nodes),
             .. Odd(
                 answering.Where(n => n.Status!.MaxKeyBytes > 0),
                 s => $"keys to {s.MaxKeyBytes} B and values to {s.MaxValueBytes} B",
@@ -43,6 +40,111 @@ internal static class ClusterChecks
             .. answering.SelectMany(Links),
             .. Clocks(answering),
         ];
+    }
+
+    /// <summary>Finds the problems that reduce availability now. They determine the exit code of <c>status</c>.</summary>
+    public static IReadOnlyList<Finding> FindFaults(IReadOnlyList<Examined> nodes)
+    {
+        var responding = nodes.Where(n => n.Status is not null).ToList();
+        return
+        [
+            .. nodes.Except(responding).Select(n => Unresponsive(n, responding)),
+            .. Clusters(responding),
+            .. responding.SelectMany(NodeFaults),
+            .. responding.GroupBy(n => n.Status!.Cluster).SelectMany(cluster => MembershipFaults([.. cluster], nodes)),
+        ];
+    }
+
+    private static Finding Unresponsive(Examined node, List<Examined> responding) =>
+        Observers(node, responding, isReachable: true) is { Length: > 0 } peers
+            ? new Finding(
+                node.Node,
+                $"It does not answer. However, it is reachable from {peers}.",
+                $"Open UDP {node.Node} to this machine, and check that the node is not overloaded or paused."
+            )
+            : new Finding(node.Node, "It does not answer.", "Start it; look at the last lines of its log.");
+
+    // Returns the addresses of the nodes that report the target as reachable, or of those that report it as unreachable.
+    private static string Observers(Examined target, List<Examined> nodes, bool isReachable) =>
+        string.Join(
+            ", ",
+            nodes
+                .Where(n =>
+                    n.Status!.Members.Any(m => m.Node != n.Status.Node && IsAt(m, target.Node) && m.Reachable == isReachable)
+                )
+                .Select(n => n.Node)
+        );
+
+    private static bool IsAt(MemberStatus member, string address) =>
+        member.Address.Equals(address, StringComparison.OrdinalIgnoreCase);
+
+    private static IEnumerable<Finding> NodeFaults(Examined node)
+    {
+        var status = node.Status!;
+        if (!status.Serving)
+        {
+            yield return new Finding(
+                node.Node,
+                $"It refuses requests: {status.VotesReachable} of {status.VotesNeeded} votes needed are in reach. {status.Why}".TrimEnd(),
+                "Start the nodes that are down, and mend the links below."
+            );
+        }
+        else if (status.State != "voting")
+        {
+            // Such a node still serves, because it forwards requests to a quorum of the other members.
+            yield return new Finding(
+                node.Node,
+                $"The node does not vote; its state is {status.State}. {status.Why}".TrimEnd(),
+                status.State == "recovering"
+                    ? "Wait for the recovery to complete before you stop another member."
+                    : "Read the last lines of its log, and see docs/runbook.md."
+            );
+        }
+        if (status.Store is { Full: true } full)
+            yield return new Finding(
+                node.Node,
+                $"The disk of {full.Folder} takes no new values.",
+                "Free space, or give it a larger disk."
+            );
+        if (status.Counters.GetValueOrDefault("divergent") is > 0 and var divergent)
+            yield return new Finding(
+                node.Node,
+                $"The node found {divergent} keys with one version and two values.",
+                "Keep its log and report this bug."
+            );
+    }
+
+    private static IEnumerable<Finding> MembershipFaults(List<Examined> cluster, IReadOnlyList<Examined> all)
+    {
+        var newest = cluster.MaxBy(n => (n.Status!.Epoch, n.Status.Revision, n.Status.Change is not null))!;
+        var members = cluster.FindAll(n => newest.Status!.Members.Any(m => IsAt(m, n.Status!.Address)));
+        foreach (var node in cluster.Except(members))
+        {
+            yield return new Finding(
+                node.Node,
+                $"The node is not a member of the cluster in epoch {newest.Status!.Epoch}.",
+                "Stop it and remove it from --node and FIRECLOUD_NODES, or add it with firecloud member add."
+            );
+        }
+        foreach (var node in all.Where(n => n.Status is not null))
+        {
+            if (Observers(node, members, isReachable: false) is { Length: > 0 } peers)
+            {
+                yield return new Finding(
+                    node.Node,
+                    $"The node responds to this command, but is unreachable from {peers}.",
+                    "Open UDP between the members in both directions, and check that they have the same secret and settings."
+                );
+            }
+        }
+        if (newest.Status!.Change is { } change)
+        {
+            yield return new Finding(
+                newest.Node,
+                $"A membership change is unfinished: {change}.",
+                "Start the members that it waits for, or stop it with firecloud member abort."
+            );
+        }
     }
 
     private static IEnumerable<Finding> Clusters(List<Examined> nodes)
@@ -75,14 +177,6 @@ internal static class ClusterChecks
     private static IEnumerable<Finding> Own(Examined node)
     {
         var status = node.Status!;
-        if (!status.Serving)
-        {
-            yield return new Finding(
-                node.Node,
-                $"It refuses requests: {status.VotesReachable} of {status.VotesNeeded} votes needed are in reach. {status.Why}".TrimEnd(),
-                "Start the nodes that are down, and mend the links below."
-            );
-        }
         if (status.Counters.GetValueOrDefault("datagramsDroppedByKernel") is > 0 and var dropped)
         {
             yield return new Finding(
@@ -91,13 +185,7 @@ internal static class ClusterChecks
                 "sysctl -w net.core.rmem_max=8388608, write that to /etc/sysctl.d, and start the node again."
             );
         }
-        if (status.Store is { Full: true } full)
-            yield return new Finding(
-                node.Node,
-                $"The disk of {full.Folder} takes no new values.",
-                "Free space, or give it a larger disk."
-            );
-        else if (status.Store is { FreeBytes: >= 0 and < LowDiskBytes } low)
+        if (status.Store is { Full: false, FreeBytes: >= 0 and < LowDiskBytes } low)
             yield return new Finding(
                 node.Node,
                 $"The disk of {low.Folder} has {low.FreeBytes >> 20} MiB left.",

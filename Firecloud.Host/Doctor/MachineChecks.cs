@@ -2,13 +2,15 @@ using System.Diagnostics;
 using System.Globalization;
 using System.Net;
 using System.Net.Sockets;
+using Akka.Configuration;
 using Firecloud.Actors.Settings;
+using Firecloud.Actors.Storage;
 using Firecloud.Transport;
 using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Host.Doctor;
 
-/// <summary>Whether a node with these settings can work on this machine. The node must not run.</summary>
+/// <summary>Checks whether a node can start and run well on this machine. A running node is not affected.</summary>
 internal static class MachineChecks
 {
     private const int LevelIp = 0; // IPPROTO_IP
@@ -18,24 +20,27 @@ internal static class MachineChecks
     private const int Syncs = 20;
     private const double SlowSyncMs = 20;
 
-    public static async Task<IReadOnlyList<Finding>> FindAsync(NodeSettings settings, UdpSettings transport)
+    public static async Task<IReadOnlyList<Finding>> FindAsync(Config config)
     {
+        var settings = NodeSettings.From(config);
         var where = $"{settings.Address}";
         return
         [
-            .. await PortAsync(settings, transport, where),
+            .. await PortAsync(new UdpSettings(config.GetConfig(UdpSettings.Section)), where),
+            .. await StartupChecks.FindAsync(config, settings),
             .. await WaysAsync(settings, where),
-            .. settings.Storage.IsOnDisk ? Folder(settings.Storage.Folder, where) : [],
+            .. settings.Storage.IsOnDisk ? DataDirectory(settings, where) : [],
         ];
     }
 
-    private static async Task<List<Finding>> PortAsync(NodeSettings settings, UdpSettings transport, string where)
+    private static async Task<List<Finding>> PortAsync(UdpSettings transport, string where)
     {
         var found = new List<Finding>();
         try
         {
-            var host = (await Dns.GetHostAddressesAsync(settings.Address.Host, AddressFamily.InterNetwork))[0];
-            var (wanted, endpoint) = (transport.ReceiveBufferBytes, new IPEndPoint(host, settings.Address.Port));
+            var host = await UdpTransport.Resolve(transport.Hostname);
+            transport.RequireSecretBeyond(host);
+            var (wanted, endpoint) = (transport.ReceiveBufferBytes, new IPEndPoint(host, transport.Port));
             using var socket = new UdpSocket(endpoint, wanted, transport.SendBufferBytes);
             if (socket.ReceiveBufferBytes < wanted)
             {
@@ -57,6 +62,10 @@ internal static class MachineChecks
                 _ => "Write the host in firecloud.members as this machine is known.",
             };
             found.Add(new Finding(where, $"UDP {where} can't be used: {e.Message}.", remedy));
+        }
+        catch (Exception e) when (e is ConfigurationException or ArgumentException)
+        {
+            found.Add(new Finding(where, e.Message, "Correct this before you start the node."));
         }
         return found;
     }
@@ -116,17 +125,27 @@ internal static class MachineChecks
         return null;
     }
 
+    private static List<Finding> DataDirectory(NodeSettings settings, string where)
+    {
+        var folder = settings.Storage.Folder;
+        return StoreFolder.IsLocked(folder)
+            ? [new Finding(where, $"{folder} is in use by another process.", "Stop that process before you start the node.")]
+            : [.. Folder(folder, where), .. StartupChecks.FindInStore(settings)];
+    }
+
     private static List<Finding> Folder(string folder, string where)
     {
         var found = new List<Finding>();
-        var file = Path.Combine(folder, $"doctor-{Environment.ProcessId}");
-        var isNew = !Directory.Exists(folder);
+        // A start creates missing directories, so the probe uses the nearest existing ancestor.
+        var existing = folder;
+        while (!Path.Exists(existing) && Path.GetDirectoryName(existing) is { } parent)
+            existing = parent;
+        var file = Path.Combine(existing, $"doctor-{Environment.ProcessId}");
         try
         {
-            Directory.CreateDirectory(folder);
-            if (Foreign(folder) is { } foreign)
+            if (Directory.Exists(folder) && Foreign(folder) is { } foreign)
                 throw new UnauthorizedAccessException(foreign);
-            var free = new DriveInfo(folder).AvailableFreeSpace;
+            var free = new DriveInfo(existing).AvailableFreeSpace;
             if (free < LowDiskBytes)
                 found.Add(
                     new Finding(
@@ -135,8 +154,9 @@ internal static class MachineChecks
                         "Free space, or choose another folder."
                     )
                 );
-            using (var stream = new FileStream(file, FileMode.CreateNew))
+            using (var stream = new FileStream(file, FileMode.CreateNew, FileAccess.Write, FileShare.Delete))
             {
+                File.Delete(file); // A leftover file would make a start reject the directory.
                 var clock = Stopwatch.StartNew();
                 for (var i = 0; i < Syncs; i++)
                 {
@@ -167,13 +187,6 @@ internal static class MachineChecks
                     $"chown -R {Environment.UserName} {folder}, or run the node as its owner."
                 )
             );
-        }
-        finally
-        {
-            if (File.Exists(file))
-                File.Delete(file);
-            if (isNew && Directory.Exists(folder))
-                Directory.Delete(folder);
         }
         return found;
     }

@@ -86,6 +86,9 @@ internal sealed class NodeMetrics : IDisposable
         Members("firecloud.member.reachable", "{member}", "1 while this node reaches the member, else 0.", m =>
             m.Reachable ? 1 : 0
         );
+        Members("firecloud.member.voting", "{member}", "1 if the member is reachable from this node and votes, else 0.", m =>
+            m is { Reachable: true, Voting: true } ? 1 : 0
+        );
         Members(
             "firecloud.link.relays",
             "{node}",

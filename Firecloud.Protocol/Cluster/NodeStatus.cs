@@ -101,6 +101,12 @@ public sealed record NodeStatus
     /// <summary>The configuration's epoch.</summary>
     public required uint Epoch { get; init; }
 
+    /// <summary>The revision of the membership record within its epoch. It grows when a change begins or ends.</summary>
+    public uint Revision { get; init; }
+
+    /// <summary>The goal of the membership change in progress, as <c>host:port=votes</c> pairs; null if there is none.</summary>
+    public string? Goal { get; init; }
+
     /// <summary>Number of shards.</summary>
     public required int Shards { get; init; }
 

@@ -51,6 +51,11 @@ public sealed class ClusterChecksTests
                 "10 % of the datagrams to b:1 are lost",
                 With(Member(1, "b:1") with { Link = new LinkStatus(1, 2000, 200, 0, 0, 0) })
             },
+            { "The node does not vote; its state is recovering", Well with { State = "recovering" } },
+            { "The node does not vote; its state is failed", Well with { State = "failed" } },
+            { "The node is not a member", Well with { Address = "x:1" } },
+            { "A membership change is unfinished: on the way", Well with { Change = "on the way" } },
+            { "The node found 2 keys with", Well with { Counters = new Dictionary<string, long> { ["divergent"] = 2 } } },
             { "Its clock is 60 s behind this machine's", Well with { ClockMs = Now - 60_000 } },
             { "Its clock is 60 s ahead of this machine's", Well with { ClockMs = Now + 60_010 } },
         };
@@ -68,6 +73,36 @@ public sealed class ClusterChecksTests
     [Fact]
     public void Where_nothing_is_wrong_nothing_is_found() =>
         Assert.Empty(ClusterChecks.Find([Asked("a:1", Well), Asked("b:1", Well)]));
+
+    [Fact]
+    public void Find_distinguishes_a_dead_member_from_one_that_only_this_machine_cannot_reach()
+    {
+        var dead = ClusterChecks.Find([Asked("a:1", With(Member(1, "b:1") with { Reachable = false })), Asked("b:1", null)]);
+        Assert.StartsWith("Start it", Assert.Single(dead).Remedy, StringComparison.Ordinal);
+        var blocked = ClusterChecks.Find([Asked("a:1", Well), Asked("b:1", null)]);
+        Assert.Contains("reachable from a:1", Assert.Single(blocked).What, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public void Find_reports_a_member_that_responds_but_is_partitioned_from_its_peers()
+    {
+        var finding = Assert.Single(
+            ClusterChecks.Find([Asked("a:1", With(Member(1, "b:1") with { Reachable = false })), Asked("b:1", Well)])
+        );
+        Assert.Equal(("b:1", "The node responds to this command, but is unreachable from a:1."), (finding.Where, finding.What));
+    }
+
+    [Fact]
+    public void Survey_uses_the_newest_membership_when_the_named_node_is_stale()
+    {
+        var stale = Well with { Members = [.. Well.Members, Member(2, "removed:1")] };
+        var newest = Well with { Epoch = 5, Members = [.. Well.Members, Member(2, "added:1")] };
+        var survey = ClusterSurvey.From(
+            ["a:1"],
+            [Asked("a:1", stale), Asked("removed:1", null), Asked("b:1", newest), Asked("added:1", null)]
+        );
+        Assert.Equal(["a:1", "b:1", "added:1"], survey.Nodes.Select(n => n.Node));
+    }
 
     private static Examined Asked(string node, NodeStatus? status) => new(node, status, Now, Now + 10);
 

@@ -102,7 +102,7 @@ internal static class RespInfo
         ];
     }
 
-    private static async Task<IReadOnlyList<(string, object)>> FirecloudAsync(RespServer server)
+    internal static async Task<IReadOnlyList<(string, object)>> FirecloudAsync(RespServer server)
     {
         NodeStatus status;
         try
@@ -122,6 +122,11 @@ internal static class RespInfo
             ("serving", status.Serving ? 1 : 0),
             ("votes_reachable", status.VotesReachable),
             ("votes_needed", status.VotesNeeded),
+            ("members", status.Members.Count),
+            ("members_reachable", status.Members.Count(m => m.Reachable)),
+            ("members_voting", status.Members.Count(m => m is { Reachable: true, Voting: true })),
+            ("members_disk_full", status.Members.Count(m => m is { Reachable: true, Full: true })),
+            ("members_changing", status.Change is null ? 0 : 1),
             ("shards", status.Shards),
             ("shards_held", status.Counters.GetValueOrDefault("shardsHeld")),
             ("requests_taken", status.Counters.GetValueOrDefault("requestsTaken")),

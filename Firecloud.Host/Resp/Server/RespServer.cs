@@ -48,11 +48,7 @@ internal sealed class RespServer : IAsyncDisposable
         var settings = node.Settings.Resp;
         (Node, Settings) = (node, settings);
         Log = Logging.GetLogger(system, "resp");
-        var places = PlaceCounts.For(
-            settings,
-            OpenFiles.Limit(),
-            OpenFiles.InUse() + OpenFiles.OfStore + WebServer.MostConnections
-        );
+        var places = ConnectionLimits(settings);
         if (places.Clients < settings.MaxClients)
         {
             Log.Warning(
@@ -125,6 +121,11 @@ internal sealed class RespServer : IAsyncDisposable
     public IEnumerable<RespConnection> Clients => _clients.Values.Where(c => !c.IsAborted).OrderBy(c => c.Session.Id);
 
     public int ClientCount => _clients.Count;
+
+    /// <summary>Computes how many connections the open-file limit of this process allows.</summary>
+    /// <exception cref="RespStartException">The limit is too low for any client.</exception>
+    public static PlaceCounts ConnectionLimits(RespSettings settings) =>
+        PlaceCounts.For(settings, OpenFiles.Limit(), OpenFiles.InUse() + OpenFiles.OfStore + WebServer.MostConnections);
 
     /// <summary>Starts to listen where the node's settings say.</summary>
     /// <param name="system">For its log.</param>

@@ -93,10 +93,11 @@ const pairs = () => nodes.flatMap(from => nodes.filter(to => to !== from).map(to
 
 function stateOf({ status }) {
     if (!status) return { mood: "bad", text: "does not answer" };
-    if (status.serving)
+    if (status.serving && status.state === "voting")
         return status.store?.full ? { mood: "warn", text: "serves, disk full" } : { mood: "good", text: "serves" };
     if (status.votesReachable < status.votesNeeded) return { mood: "bad", text: "has no quorum" };
-    return status.state === "recovering" ? { mood: "warn", text: "is catching up" } : { mood: "bad", text: "does not serve" };
+    if (status.state === "recovering") return { mood: "warn", text: "is catching up" };
+    return { mood: "bad", text: status.serving ? "does not vote" : "does not serve" };
 }
 
 function summarize(ways) {
@@ -105,18 +106,19 @@ function summarize(ways) {
         return { mood: "bad", text: s.votesReachable < s.votesNeeded
             ? `This node has no quorum: it reaches ${s.votesReachable} of ${s.votesNeeded} votes needed and refuses requests.`
             : `This node does not serve. ${s.why ?? ""}`.trim() };
-    if (serving < nodes.length) {
-        const groups = Map.groupBy(nodes.filter(n => !n.status?.serving), n => stateOf(n).text);
+    const faulty = nodes.filter(n => !n.status?.serving || n.status.state !== "voting");
+    if (faulty.length) {
+        const groups = Map.groupBy(faulty, n => stateOf(n).text);
         const rest = [...groups].map(([text, who]) => `${list(who.map(n => n.address))} ${who.length === 1 ? text
             : text.replace(/^does/, "do").replace(/^has/, "have").replace(/^is/, "are")}.`);
         return { mood: serving ? "warn" : "bad", text: [`${serving} of ${nodes.length} nodes serve.`, ...rest].join(" ") };
     }
-    const full = nodes.filter(n => n.status.store?.full).length;
+    const full = nodes.filter(n => n.status.store?.full).length, changing = nodes.some(n => n.status.change);
     const around = cut.every(w => w.over.length) ? "; data goes around." : ".";
     const text = [nodes.length === 1 ? "The only node serves." : `All ${nodes.length} nodes serve.`,
         cut.length && many(cut.length, "link is", "links are") + " cut" + around,
-        full && `${many(full, "disk is", "disks are")} full.`].filter(Boolean).join(" ");
-    return { mood: cut.length || full ? "warn" : "good", text };
+        full && `${many(full, "disk is", "disks are")} full.`, changing && "A membership change is in progress."].filter(Boolean).join(" ");
+    return { mood: cut.length || full || changing ? "warn" : "good", text };
 }
 
 function notesOf(ways) {
@@ -489,8 +491,8 @@ async function change(dryRun) {
     showOrder();
     const reply = await call("POST", "members", JSON.stringify({ ...what, dryRun }), { "Content-Type": "application/json" });
     if (!reply.ok) return fail("member-answer", reply);
-    if (dryRun && reply.done) planned = JSON.stringify(what);
-    answer("member-answer", reply.done ? "good" : "bad", reply.message);
+    if (dryRun) planned = JSON.stringify(what);
+    answer("member-answer", "good", reply.message);
     showOrder();
 }
 $("member-form").addEventListener("input", showOrder);

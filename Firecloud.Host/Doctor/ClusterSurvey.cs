@@ -1,0 +1,92 @@
+using System.Text.Json;
+using Firecloud.Client;
+using Firecloud.Protocol;
+using Firecloud.Transport;
+
+namespace Firecloud.Host.Doctor;
+
+/// <summary>The statuses of all members of a cluster, collected by following the membership from some named nodes.</summary>
+/// <param name="Nodes">The members in slot order, followed by the named nodes that are not members.</param>
+/// <param name="Members">The newest membership that a node reported; empty if no node responded.</param>
+internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyList<MemberStatus> Members)
+{
+    // Stale nodes and nodes of other clusters list further addresses, so the search needs a bound.
+    private const int MaxLearnedNodes = 64;
+
+    private static readonly StringComparer Addresses = StringComparer.OrdinalIgnoreCase;
+
+    /// <summary>The default time that one node has to respond.</summary>
+    public static TimeSpan Timeout { get; } = TimeSpan.FromSeconds(2);
+
+    /// <summary>The statuses of the nodes that responded.</summary>
+    public IEnumerable<NodeStatus> Statuses => Nodes.Select(n => n.Status).OfType<NodeStatus>();
+
+    /// <summary>Requests the status of the named nodes and, concurrently, of every member that a response lists.</summary>
+    /// <param name="client">The client.</param>
+    /// <param name="named">The addresses to start from.</param>
+    /// <param name="timeout">The time that one node has to respond.</param>
+    /// <param name="isSufficient">Ends the survey at the first matching status; pending nodes then have no status.</param>
+    /// <param name="stop">Cancels the survey.</param>
+    public static async Task<ClusterSurvey> RunAsync(
+        FirecloudClient client,
+        IReadOnlyList<string> named,
+        TimeSpan timeout,
+        Func<NodeStatus, bool>? isSufficient,
+        CancellationToken stop
+    )
+    {
+        var requested = new HashSet<string>(Addresses);
+        var pending = named.Where(requested.Add).Select(node => ExamineAsync(client, node, timeout)).ToList();
+        var results = new List<Examined>();
+        while (pending.Count > 0)
+        {
+            var next = await Task.WhenAny(pending).WaitAsync(stop);
+            pending.Remove(next);
+            results.Add(await next);
+            if (results[^1].Status is not { } status)
+                continue;
+            if (isSufficient?.Invoke(status) == true)
+                return new ClusterSurvey(results, status.Members);
+            if (requested.Count >= named.Count + MaxLearnedNodes)
+                continue;
+            var learned = status.Members.Select(m => m.Address).Where(requested.Add);
+            pending.AddRange(learned.Select(node => ExamineAsync(client, node, timeout)));
+        }
+        return From(named, results);
+    }
+
+    /// <summary>Selects the named nodes and the current members, without former members that a stale node lists.</summary>
+    /// <param name="named">The addresses that the survey started from.</param>
+    /// <param name="results">The results for all addresses that were contacted.</param>
+    public static ClusterSurvey From(IReadOnlyList<string> named, IReadOnlyList<Examined> results)
+    {
+        var byAddress = results.ToDictionary(r => r.Node, Addresses);
+        var cluster = results
+            .Where(r => r.Status is not null)
+            .OrderBy(r => r.Node, Addresses)
+            .GroupBy(r => r.Status!.Cluster)
+            .MaxBy(g => (g.Key is not null, g.Count(r => named.Contains(r.Node, Addresses)), g.Count()));
+        var members = cluster?.Select(r => r.Status!).MaxBy(s => (s.Epoch, s.Revision))?.Members ?? [];
+        var addresses = members.Select(m => m.Address).Concat(named).Distinct(Addresses);
+        return new ClusterSurvey(
+            [.. addresses.Select(a => byAddress.GetValueOrDefault(a) ?? new Examined(a, null, 0, 0))],
+            members
+        );
+    }
+
+    private static async Task<Examined> ExamineAsync(FirecloudClient client, string node, TimeSpan timeout)
+    {
+        var sentMs = NowMs();
+        try
+        {
+            var status = HostPort.WhyNone(node, out _, out _) is null ? await client.StatusAsync(node, timeout) : null;
+            return new Examined(node, status, sentMs, NowMs());
+        }
+        catch (Exception e) when (e is FirecloudException or JsonException)
+        {
+            return new Examined(node, null, sentMs, NowMs());
+        }
+    }
+
+    private static long NowMs() => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+}

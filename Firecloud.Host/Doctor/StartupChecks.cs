@@ -1,0 +1,86 @@
+using System.Net.Sockets;
+using Akka.Configuration;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Storage;
+using Firecloud.Host.Commands;
+using Firecloud.Host.Resp;
+using Firecloud.Transport;
+using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
+
+namespace Firecloud.Host.Doctor;
+
+/// <summary>
+/// Runs the steps of a start that can fail, by calling the code that the start calls. The checks contact no member, serve no
+/// client and leave the data directory unchanged. A new step of <see cref="NodeService"/> that can fail belongs here too.
+/// </summary>
+internal static class StartupChecks
+{
+    private const string Remedy = "Correct this before you start the node.";
+
+    // The probe system has no peers and an ephemeral port, so it cannot disturb a running node.
+    private static readonly Config Isolated = ConfigurationFactory.ParseString(
+        $$"""{{UdpSettings.Section}} { hostname = "127.0.0.1", port = 0, members = [] }"""
+    );
+
+    /// <summary>Checks the memory limit, Akka's settings, the TLS files and the TCP listeners.</summary>
+    public static async Task<List<Finding>> FindAsync(Config config, NodeSettings settings)
+    {
+        var found = new List<Finding>();
+        var sockets = new List<Socket>();
+        if (LeastMemory.Fault(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } fault)
+            found.Add(new Finding($"{settings.Address}", fault, Remedy));
+        await CheckAsync("Akka cannot start: ", () =>
+            AkkaOverUdp.CreateSystem("firecloud", Isolated.WithFallback(config)).Terminate()
+        );
+        if (settings.Http is not null || settings.Resp.Listen is not null)
+            await CheckAsync("", () => Task.FromResult(RespTls.Load(settings.Resp)));
+        if (settings.Http is { } http)
+            await CheckAsync($"TCP {http} can't be used (firecloud.http.listen): ", () => ListenAsync(http));
+        if (settings.Resp.Listen is { } resp)
+        {
+            await CheckAsync($"TCP {resp} can't be used (firecloud.resp.listen): ", () => ListenAsync(resp));
+            await CheckAsync("", () => Task.FromResult(RespServer.ConnectionLimits(settings.Resp)));
+        }
+        sockets.ForEach(socket => socket.Dispose());
+        return found;
+
+        // The sockets stay open until the end, so that two listeners with the same port conflict as they do in a start.
+        async Task ListenAsync(ListenAddress address)
+        {
+            sockets.Add(SocketTransportOptions.CreateDefaultBoundListenSocket(await address.ResolveAsync()));
+            sockets[^1].Listen();
+        }
+
+        async Task CheckAsync(string prefix, Func<Task> step)
+        {
+            try
+            {
+                await step();
+            }
+            catch (Exception e)
+            {
+                found.Add(new Finding($"{settings.Address}", prefix + RunCommand.CauseOf(e).Message, Remedy));
+            }
+        }
+    }
+
+    /// <summary>Checks that the data directory is empty or contains a store that this member can open.</summary>
+    public static List<Finding> FindInStore(NodeSettings settings)
+    {
+        try
+        {
+            FirecloudNode.InspectStore(settings);
+            return [];
+        }
+        catch (DamagedStoreException e)
+        {
+            const string Consequence = "Check the disk. A start moves this store aside and recovers from the other members.";
+            return [new Finding($"{settings.Address}", e.Message, Consequence)];
+        }
+        catch (Exception e)
+        {
+            return [new Finding($"{settings.Address}", RunCommand.CauseOf(e).Message, Remedy)];
+        }
+    }
+}
