@@ -8,6 +8,8 @@ namespace Firecloud.Client;
 /// <summary>Questions and orders to one node: everything that is no operation on a key.</summary>
 internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
 {
+    private const string AdminActor = "master";
+
     // Of whatever cluster: checks ranges against the largest that there may be.
     private static readonly Codec AnyCluster = new(Votes.MaxMembers, 65536);
 
@@ -23,18 +25,42 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
             ? NodeStatus.FromJson(reply.Json)!
             : throw new FirecloudException($"{node} gave no status; is it of another version?");
 
-    /// <summary>Gives a node an operator's order.</summary>
-    public Task<AdminReply> OrderAsync(string node, AdminOrder order, TimeSpan timeout) =>
-        OrderAsync(node, new AdminRequest(order), timeout);
+    /// <summary>Sends an admin command to a node.</summary>
+    public Task<AdminReply> OrderAsync(string node, AdminOrder order, TimeSpan timeout, CancellationToken stop = default) =>
+        SendCommandAsync(node, new AdminRequest(order), timeout, stop);
 
-    /// <summary>Gives the cluster an order about its members, at one node.</summary>
-    public Task<AdminReply> OrderAsync(string node, MemberRequest order, TimeSpan timeout) =>
-        OrderAsync(node, (object)order, timeout);
+    /// <summary>Sends a membership command to a node.</summary>
+    public Task<AdminReply> OrderAsync(string node, MemberRequest order, TimeSpan timeout, CancellationToken stop = default) =>
+        SendCommandAsync(node, order, timeout, stop);
 
-    private async Task<AdminReply> OrderAsync(string node, object order, TimeSpan timeout) =>
-        await AskAsync(node, "master", order, timeout).ConfigureAwait(false) is AdminReply reply
-            ? reply
-            : throw new FirecloudException($"{node} does not know this order; is it of another version?");
+    /// <returns>The reply to a command that was done or refused.</returns>
+    /// <exception cref="FirecloudException">The command was not sent, or its outcome is unknown; see
+    /// <see cref="FirecloudException.MayHaveHappened"/>.</exception>
+    /// <exception cref="OperationCanceledException">The call was cancelled before the command was sent.</exception>
+    private async Task<AdminReply> SendCommandAsync(string node, object command, TimeSpan timeout, CancellationToken stop)
+    {
+        // A dead node or a missing permission looks like a lost reply. This probe detects both before anything can change.
+        await AskAsync(node, AdminActor, new ConfigurationRequest(), timeout, stop).ConfigureAwait(false);
+        var changesState = command is not MemberRequest { IsDryRun: true };
+        object response;
+        try
+        {
+            response = await AskAsync(node, AdminActor, command, timeout, stop).ConfigureAwait(false);
+        }
+        catch (Exception e) when (changesState && e is FirecloudException or OperationCanceledException)
+        {
+            throw new FirecloudException(
+                $"The command was sent to {node}, but no reply arrived. It may have taken effect; see firecloud status.",
+                mayHaveHappened: true
+            );
+        }
+        return response switch
+        {
+            AdminReply { IsUnknown: true } unknown => throw new FirecloudException(unknown.Message, mayHaveHappened: true),
+            AdminReply reply => reply,
+            _ => throw new FirecloudException($"{node} sent an unexpected reply; check its version.", changesState),
+        };
+    }
 
     /// <summary>Asks an actor of a node.</summary>
     /// <exception cref="FirecloudException">No answer came in time, or it is none.</exception>
@@ -79,7 +105,7 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
         }
         catch (Exception e) when (e is AskTimeoutException or TimeoutException)
         {
-            var needsSecret = options.Secret is not null && message is AdminRequest or MemberRequest or ScanQuestion;
+            var needsSecret = options.Secret is not null && (actor == AdminActor || message is ScanQuestion);
             var what = message is ScanQuestion ? "Backups" : "Orders";
             throw new FirecloudException(
                 $"{node} did not answer within {timeout.TotalMilliseconds:0} ms."

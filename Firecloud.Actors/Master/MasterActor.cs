@@ -22,6 +22,15 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private const int TickMs = 50;
     private const int IdleTickMs = 1000;
 
+    // The command is still queued after the timeout, so it may take effect later.
+    private static readonly AdminReply TimedOut = new(
+        false,
+        "The node did not complete the command in time; see firecloud status."
+    )
+    {
+        IsUnknown = true,
+    };
+
     private readonly long _startedMs = Environment.TickCount64;
     private NodeContext _node;
     private MemberChanges _changes = null!;
@@ -89,7 +98,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         {
             Context
                 .Parent.Ask<AdminReply>(order, TimeSpan.FromSeconds(5))
-                .PipeTo(Sender, Self, reply => _node.Encode(reply), e => _node.Encode(new AdminReply(false, e.Message)));
+                .PipeTo(Sender, Self, reply => _node.Encode(reply), _ => _node.Encode(TimedOut));
             return;
         }
         switch (isMessage ? message : null)
@@ -166,6 +175,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             Why = links is null ? "The node is starting." : links.WhyNotVoting,
             Cluster = links is { ClusterId: not 0 } ? links.ClusterId.ToString("x", null) : null,
             Epoch = configuration.Epoch,
+            Revision = _node.Record.Revision,
+            Goal = _node.Record.Goal is { } goal ? MemberChange.Members(goal) : null,
             Change = _changes.Progress,
             Shards = configuration.Shards,
             VotesReachable = configuration.Votes.Of(usable),

@@ -80,22 +80,7 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
                 planned = MemberChange.Of(newest, request, _whole);
                 return request.IsDryRun ? null : planned.Record;
             },
-            isDecided =>
-                told(
-                    (planned.Record, isDecided) switch
-                    {
-                        (null, _) => new AdminReply(false, planned.Told),
-                        (_, null) => new AdminReply(
-                            false,
-                            "It is not known whether that was decided; see firecloud member list."
-                        ),
-                        (_, false) when !request.IsDryRun => new AdminReply(
-                            false,
-                            "Somebody else has changed the members at the same moment; see firecloud member list. Nothing was changed."
-                        ),
-                        _ => new AdminReply(true, planned.Told),
-                    }
-                )
+            isDecided => told(planned.ToReply(request.IsDryRun, isDecided))
         );
         Send();
     }

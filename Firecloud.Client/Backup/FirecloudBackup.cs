@@ -114,13 +114,32 @@ public static class FirecloudBackup
         var summary = Verify(file, progress, cancellationToken);
         var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
         Check(summary, cluster);
-        var report = new Pace(progress);
         if (!force && await CountAsync(client, cluster, most: 1, cancellationToken).ConfigureAwait(false) > 0)
         {
             throw new FirecloudException(
                 "The cluster holds keys; nothing was written. Restore into an empty one, or say that it may overwrite (--force)."
             );
         }
+        try
+        {
+            return await ApplyAsync(client, file, summary, cluster, new Pace(progress), cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception e) when (e is FirecloudException { MayHaveHappened: false } or BackupFileException or IOException)
+        {
+            throw new FirecloudException(e.Message, mayHaveHappened: true);
+        }
+    }
+
+    // Every step here can change the cluster, so no failure counts as a refusal.
+    private static async Task<BackupSummary> ApplyAsync(
+        FirecloudClient client,
+        string file,
+        BackupSummary summary,
+        ClusterView cluster,
+        Pace report,
+        CancellationToken cancellationToken
+    )
+    {
         if (summary.HighestEpoch > cluster.Configuration.Epoch)
             cluster = await RaiseEpochAsync(client, summary.HighestEpoch, cancellationToken).ConfigureAwait(false);
         await OutrankAsync(client, cluster, summary, cancellationToken).ConfigureAwait(false);

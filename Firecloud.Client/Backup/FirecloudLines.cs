@@ -94,6 +94,10 @@ public static class FirecloudLines
             await puts.CompleteAsync().ConfigureAwait(false); // the lines before it count
             throw;
         }
+        catch (IOException e)
+        {
+            throw new FirecloudException($"Reading the input failed: {e.Message}", mayHaveHappened: true);
+        }
         await puts.CompleteAsync().ConfigureAwait(false);
         report.End("import", puts.Done, puts.Bytes);
         return puts.Done;

@@ -24,7 +24,8 @@ internal static class AdminCommands
             "Make a node that lost its memory go on without a quorum of memory. Writes that were answered done may be lost, and keys may "
                 + "show older values. Only when the missing members will not come back.",
             AdminOrder.ForceRecovery,
-            force
+            force,
+            ChangeTracker.Wait
         );
         yield return Create(
             "bootstrap",
@@ -47,31 +48,20 @@ internal static class AdminCommands
                     result.AddError($"{name} needs {word.Name}: {word.Description}");
             });
         }
-        command.SetAction(
-            (parsed, stop) =>
-                RunAsync(
-                    parsed.GetValue(Node)!,
-                    order,
-                    parsed.GetValue(Json),
-                    SecretOptions.For(parsed, new FirecloudClientOptions())
-                )
-        );
+        command.SetAction((parsed, stop) => ChangeTracker.RunAsync(parsed.GetValue(Json), () => RunAsync(parsed, order, stop)));
         return command;
     }
 
-    private static async Task<int> RunAsync(string node, AdminOrder order, bool json, FirecloudClientOptions options)
+    private static async Task<int> RunAsync(ParseResult parsed, AdminOrder order, CancellationToken stop)
     {
-        try
-        {
-            await using var client = await FirecloudClient.ConnectAsync([node], options);
-            var reply = await client.Nodes.OrderAsync(node, order, TimeSpan.FromSeconds(5));
-            if (!reply.Done)
-                return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
-            return Printer.Answered(json, ExitCodes.Done, reply.Message, ("message", reply.Message));
-        }
-        catch (FirecloudException e)
-        {
-            return Printer.Failure("refused", e.Message, json, ExitCodes.Refused);
-        }
+        var (node, json) = (parsed.GetValue(Node)!, parsed.GetValue(Json));
+        var options = SecretOptions.For(parsed, new FirecloudClientOptions());
+        await using var client = await FirecloudClient.ConnectAsync([node], options, stop);
+        var reply = await client.Nodes.OrderAsync(node, order, TimeSpan.FromSeconds(5), stop);
+        if (!reply.Done)
+            return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
+        if (order == AdminOrder.ForceRecovery)
+            await ChangeTracker.WaitAsync(client, [node], status => ChangeTracker.OfRecovery(node, status), parsed, json, stop);
+        return Printer.Answered(json, ExitCodes.Done, reply.Message, ("message", reply.Message));
     }
 }

@@ -132,16 +132,17 @@ internal static class BackupCommands
                     await using var input = name == Standard ? Console.OpenStandardInput() : Opened(name);
                     try
                     {
-                        var keys = await FirecloudLines.ImportAsync(client, input, progress, stop);
+                        // A read from the standard input ignores cancellation.
+                        var keys = await FirecloudLines.ImportAsync(client, input, progress, stop).WaitAsync(stop);
                         return () =>
                             Printer.Answered(parsed.GetValue(json), ExitCodes.Done, $"{keys} lines imported", ("lines", keys));
                     }
                     catch (ImportLineException e)
                     {
-                        var (before, code) = input.CanSeek
-                            ? ("Nothing was written.", ExitCodes.BadInput)
-                            : ("The lines before it were written.", ExitCodes.Unknown);
-                        return () => Printer.Failure("refused", $"{name}: {e.Message} {before}", parsed.GetValue(json), code);
+                        var (status, before, code) = input.CanSeek
+                            ? ("refused", "Nothing was written.", ExitCodes.BadInput)
+                            : ("unknown", "The lines before it were written.", ExitCodes.Unknown);
+                        return () => Printer.Failure(status, $"{name}: {e.Message} {before}", parsed.GetValue(json), code);
                     }
                 }));
         return command;
@@ -186,7 +187,7 @@ internal static class BackupCommands
         catch (FirecloudException e)
         {
             return e.MayHaveHappened
-                ? Failure("unknown", $"{e.Message} Some keys were written.", ExitCodes.Unknown)
+                ? Failure("unknown", $"{e.Message} The cluster may have been changed in part.", ExitCodes.Unknown)
                 : Failure("refused", e.Message, ExitCodes.Refused);
         }
         catch (OperationCanceledException)

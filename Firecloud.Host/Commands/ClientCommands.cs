@@ -221,7 +221,7 @@ internal static class ClientCommands
         }
         catch (FirecloudException e)
         {
-            return Printer.Failure("refused", e.Message, parsed.GetValue(Json), ExitCodes.Refused);
+            return Printer.Failure(e, parsed.GetValue(Json));
         }
     }
 

@@ -2,6 +2,7 @@ using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
+using Firecloud.Protocol;
 using HdrHistogram;
 
 namespace Firecloud.Host.Commands;
@@ -31,9 +32,20 @@ internal static class LoadCommand
                     var value = new byte[parsed.GetValue(bytes)];
                     var time = TimeSpan.FromSeconds(parsed.GetValue(seconds) / 2.0);
                     var expires = Expiry.After(time + Kept);
-                    var isWell = await MeasureAsync("put", key => client.PutAsync(key, value, expires));
-                    isWell &= await MeasureAsync("get", key => client.GetAsync(key));
-                    return isWell ? ExitCodes.Done : ExitCodes.Refused;
+                    var mayHaveWritten = false;
+                    var isWell = await MeasureAsync("put", PutAsync);
+                    isWell &= await MeasureAsync("get", key => client.GetAsync(key, cancellationToken: stop));
+                    return isWell && !stop.IsCancellationRequested ? ExitCodes.Done
+                        : mayHaveWritten ? ExitCodes.Unknown
+                        : ExitCodes.Refused;
+
+                    async ValueTask<Answer<EntryVersion>> PutAsync(StoreKey key)
+                    {
+                        var result = await client.PutAsync(key, value, expires, cancellationToken: stop);
+                        if (result is not Refused<EntryVersion>)
+                            mayHaveWritten = true;
+                        return result;
+                    }
 
                     Task<bool> MeasureAsync<T>(string name, Func<StoreKey, ValueTask<Answer<T>>> run) =>
                         RunAsync(name, run, parsed.GetValue(callers), time, stop);

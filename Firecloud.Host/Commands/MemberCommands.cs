@@ -1,16 +1,18 @@
 using System.CommandLine;
+using System.Diagnostics;
 using System.Text.Json.Nodes;
 using Firecloud.Client;
+using Firecloud.Host.Doctor;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
-using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
 
 /// <summary>member … and master move: who belongs to the cluster, and who breaks ties (protocol.md section 9).</summary>
 internal static class MemberCommands
 {
-    private static readonly TimeSpan LookEvery = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan RetryInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan ServingTimeout = TimeSpan.FromSeconds(2);
 
     private static readonly Option<bool> DryRun = new("--dry-run") { Description = "Print the steps, and change nothing." };
 
@@ -94,7 +96,7 @@ internal static class MemberCommands
             Argument[] arguments,
             Option[] options,
             Func<ParseResult, MemberRequest> request
-        ) => Create(name, what, arguments, [.. options, DryRun, Force, NoWait], nodes, json, request);
+        ) => Create(name, what, arguments, [.. options, DryRun, Force, NoWait, ChangeTracker.Wait], nodes, json, request);
     }
 
     private static Argument<string> Address(string name, string what)
@@ -127,99 +129,81 @@ internal static class MemberCommands
         SecretOptions.AddTo(command);
         command.SetAction(
             (parsed, stop) =>
-                RunAsync(
-                    parsed.GetValue(nodes)!,
-                    request(parsed) is { } order
-                        ? order with
-                        {
-                            IsDryRun = parsed.GetValue(DryRun),
-                            IsForced = parsed.GetValue(Force),
-                        }
-                        : null,
-                    parsed.GetValue(json),
-                    options.Contains(NoWait) && !parsed.GetValue(NoWait),
-                    SecretOptions.For(parsed, new FirecloudClientOptions()),
-                    stop
+                ChangeTracker.RunAsync(parsed.GetValue(json), () =>
+                    RunAsync(parsed, parsed.GetValue(nodes)!, request(parsed), parsed.GetValue(json), stop)
                 )
         );
         return command;
     }
 
     private static async Task<int> RunAsync(
+        ParseResult parsed,
         string[] nodes,
-        MemberRequest? order,
+        MemberRequest? request,
         bool json,
-        bool waits,
-        FirecloudClientOptions options,
         CancellationToken stop
     )
     {
+        var options = SecretOptions.For(parsed, new FirecloudClientOptions());
+        await using var client = await FirecloudClient.ConnectAsync(nodes, options, stop);
+        var status = await FindServingAsync(client, nodes, stop);
+        if (request is null)
+            return List(status, json);
+        request = request with { IsDryRun = parsed.GetValue(DryRun), IsForced = parsed.GetValue(Force) };
+        var reply = await client.Nodes.OrderAsync(status.Address, request, TimeSpan.FromSeconds(10), stop);
+        if (!reply.Done)
+            return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
+        if (request.IsDryRun || parsed.GetValue(NoWait))
+        {
+            var steps = new JsonArray([.. reply.Message.Split('\n').Select(s => (JsonNode)s)]);
+            return Printer.Answered(json, ExitCodes.Done, reply.Message, ("steps", steps));
+        }
+        var committed = reply.Committed
+            ?? throw new FirecloudException(
+                $"{status.Address} accepted the change, but its version does not report the goal; see firecloud member list.",
+                mayHaveHappened: true
+            );
+        if (!json)
+            PrintSteps(reply.Message);
+        // The named nodes may be the ones that leave, so the members after the change are polled as well.
+        var members = (committed.Goal ?? committed.Configuration).Members.Where(m => m != Member.Nobody).Select(m => $"{m}");
+        var final = await ChangeTracker.WaitAsync(
+            client,
+            [.. members, status.Address],
+            seen => seen.Cluster == status.Cluster ? ChangeTracker.OfMembership(request, committed, seen) : default,
+            parsed,
+            json,
+            stop
+        );
+        return List(final, json);
+    }
+
+    private static void PrintSteps(string steps)
+    {
         try
         {
-            await using var client = await FirecloudClient.ConnectAsync(nodes, options, stop);
-            var status = await AnyAsync(client, nodes);
-            if (order is null)
-                return List(status, json);
-            var reply = await client.Nodes.OrderAsync(status.Address, order, TimeSpan.FromSeconds(10));
-            if (!reply.Done)
-                return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
-            if (!json)
-                Console.WriteLine(reply.Message);
-            if (order.IsDryRun || !waits)
-                return json
-                    ? Printer.Answered(
-                        json,
-                        ExitCodes.Done,
-                        "",
-                        ("steps", new JsonArray([.. reply.Message.Split('\n').Select(s => (JsonNode)s)]))
-                    )
-                    : ExitCodes.Done;
-            return List(await EndAsync(client, nodes, json, stop), json);
+            Console.WriteLine(steps);
         }
-        catch (FirecloudException e)
+        catch (IOException)
         {
-            return Printer.Failure("refused", e.Message, json, ExitCodes.Refused);
+            // Exit code 6 promises a completed change, so the command must keep waiting. Printing the result fails again.
         }
     }
 
-    private static async Task<NodeStatus> AnyAsync(FirecloudClient client, string[] nodes)
+    // Every new epoch interrupts serving for a moment, so a short outage is retried.
+    private static async Task<NodeStatus> FindServingAsync(FirecloudClient client, string[] nodes, CancellationToken stop)
     {
-        FirecloudException? last = null;
-        foreach (var node in nodes)
+        for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryInterval, stop))
         {
-            try
-            {
-                var status = await client.StatusAsync(node, TimeSpan.FromSeconds(1));
-                if (status.Serving)
-                    return status;
-                last = new FirecloudException($"{node} does not serve: {status.Why}");
-            }
-            catch (FirecloudException e)
-            {
-                last = e;
-            }
-        }
-        throw last!;
-    }
-
-    // The cluster goes on by itself; this only looks.
-    private static async Task<NodeStatus> EndAsync(FirecloudClient client, string[] nodes, bool json, CancellationToken stop)
-    {
-        if (json || Console.IsErrorRedirected || Console.IsOutputRedirected)
-            return await WaitAsync(_ => { });
-        var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(Console.Error) });
-        return await console.Status().StartAsync("…", context => WaitAsync(text => context.Status(Markup.Escape(text))));
-
-        async Task<NodeStatus> WaitAsync(Action<string> show)
-        {
-            while (true)
-            {
-                await Task.Delay(LookEvery, stop);
-                var status = await AnyAsync(client, nodes);
-                if (status.Change is null)
-                    return status;
-                show(status.Change);
-            }
+            var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.Timeout, status => status.Serving, stop);
+            if (survey.Statuses.FirstOrDefault(s => s.Serving) is { } serving)
+                return serving;
+            if (clock.Elapsed < ServingTimeout)
+                continue;
+            var states = survey.Nodes.Select(n =>
+                n.Status is { } status ? $"{n.Node} does not serve. {status.Why}".TrimEnd() : $"{n.Node} does not respond."
+            );
+            throw new FirecloudException($"No member serves; see firecloud doctor. {string.Join(' ', states)}");
         }
     }
 
@@ -233,6 +217,7 @@ internal static class MemberCommands
                 ["address"] = m.Address,
                 ["votes"] = m.Votes,
                 ["master"] = m.Master,
+                ["reachable"] = m.Reachable,
                 ["voting"] = m.Voting,
             });
             return Printer.Answered(
@@ -248,9 +233,11 @@ internal static class MemberCommands
         foreach (var member in status.Members)
         {
             var votes = Printer.Count(member.Votes, "vote");
-            Console.WriteLine(
-                $"  {member.Node}  {member.Address}  {votes}{(member.Master ? ", master" : "")}{(member.Voting ? "" : ", does not vote now")}"
-            );
+            var state =
+                !member.Reachable ? $", unreachable from {status.Address}"
+                : !member.Voting ? ", does not vote now"
+                : "";
+            Console.WriteLine($"  {member.Node}  {member.Address}  {votes}{(member.Master ? ", master" : "")}{state}");
         }
         if (status.Change is { } change)
             Console.WriteLine($"under way: {change}");

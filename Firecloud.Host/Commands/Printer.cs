@@ -79,6 +79,12 @@ internal static class Printer
     public static int Number(Answer<long> answer, bool json) =>
         Print(answer, json, number => Answered(json, ExitCodes.Done, $"{number}", ("number", number)));
 
+    /// <summary>Prints a failure as unknown if the operation may have taken effect, and otherwise as refused.</summary>
+    public static int Failure(FirecloudException e, bool json) =>
+        e.MayHaveHappened
+            ? Failure("unknown", e.Message, json, ExitCodes.Unknown)
+            : Failure("refused", e.Message, json, ExitCodes.Refused);
+
     public static int Failure(string status, string message, bool json, int code)
     {
         try

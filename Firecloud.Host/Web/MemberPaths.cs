@@ -2,6 +2,7 @@ using System.Text.Json;
 using System.Text.Json.Nodes;
 using Akka.Actor;
 using Firecloud.Actors.Node;
+using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
@@ -40,12 +41,7 @@ internal static class MemberPaths
         }
         try
         {
-            var reply = await node.OrderAsync(request, Patience);
-            await Json.WriteAsync(context, StatusCodes.Status200OK, json =>
-            {
-                json.WriteBoolean("done", reply.Done);
-                json.WriteString("message", reply.Message);
-            });
+            await WriteReplyAsync(context, await node.OrderAsync(request, Patience));
         }
         catch (AskTimeoutException)
         {
@@ -56,6 +52,22 @@ internal static class MemberPaths
                 "unknown"
             );
         }
+    }
+
+    /// <summary>Maps a reply to a status code: 200 dry run, 202 accepted, 409 refused, 504 unknown.</summary>
+    internal static Task WriteReplyAsync(HttpContext context, AdminReply reply)
+    {
+        if (reply.IsUnknown)
+            return Json.RefuseAsync(context, StatusCodes.Status504GatewayTimeout, reply.Message, "unknown");
+        if (!reply.Done)
+            return Json.RefuseAsync(context, StatusCodes.Status409Conflict, reply.Message);
+        return Json.WriteAsync(context, reply.Committed is null ? StatusCodes.Status200OK : StatusCodes.Status202Accepted, json =>
+        {
+            json.WriteBoolean("done", true);
+            json.WriteString("message", reply.Message);
+            if (reply.Committed is { } record)
+                json.WriteString("goal", MemberChange.Members(record.Goal ?? record.Configuration));
+        });
     }
 
     private static async Task<MemberRequest?> ReadAsync(HttpContext context)

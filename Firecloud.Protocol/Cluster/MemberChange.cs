@@ -7,7 +7,27 @@ namespace Firecloud.Protocol;
 /// <summary>What becomes of an order.</summary>
 /// <param name="Record">What is to be decided next; null where it is refused.</param>
 /// <param name="Told">For people: the steps, or why not and what to do.</param>
-internal readonly record struct PlannedChange(ConfigurationRecord? Record, string Told);
+internal readonly record struct PlannedChange(ConfigurationRecord? Record, string Told)
+{
+    /// <summary>Builds the reply to the operator.</summary>
+    /// <param name="isDryRun">True if the record was only planned.</param>
+    /// <param name="isCommitted">Whether the record was committed; null if the outcome is unknown.</param>
+    public AdminReply ToReply(bool isDryRun, bool? isCommitted) =>
+        (Record, isCommitted) switch
+        {
+            (null, _) => new AdminReply(false, Told),
+            _ when isDryRun => new AdminReply(true, Told),
+            (_, true) => new AdminReply(true, Told) { Committed = Record },
+            (_, false) => new AdminReply(
+                false,
+                "Another membership change came first, or the quorum was lost; see firecloud member list. Nothing was changed."
+            ),
+            _ => new AdminReply(false, "The change may or may not have been committed; see firecloud member list.")
+            {
+                IsUnknown = true,
+            },
+        };
+}
 
 /// <summary>Checks orders. Pure.</summary>
 internal static class MemberChange

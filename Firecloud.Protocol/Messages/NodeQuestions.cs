@@ -17,7 +17,14 @@ internal sealed record AdminRequest(AdminOrder Order);
 /// <summary>What became of an order.</summary>
 /// <param name="Done">True when it was carried out.</param>
 /// <param name="Message">For people.</param>
-internal sealed record AdminReply(bool Done, string Message);
+internal sealed record AdminReply(bool Done, string Message)
+{
+    /// <summary>True if the command may have taken effect although <see cref="Done"/> is false.</summary>
+    public bool IsUnknown { get; init; }
+
+    /// <summary>The record that a membership command committed, which contains its goal; otherwise null.</summary>
+    public ConfigurationRecord? Committed { get; init; }
+}
 
 /// <summary>Asks a node for its status.</summary>
 internal sealed record StatusRequest;

@@ -9,6 +9,9 @@ internal static class NodeCodec
     private const byte Votes = 1;
     private const byte Full = 2;
     private const byte ReplacesLost = 4;
+    private const byte IsDone = 1;
+    private const byte IsUnknown = 2;
+    private const byte HasRecord = 4;
 
     public static void Write(ByteWriter writer, Hello hello)
     {
@@ -142,9 +145,20 @@ internal static class NodeCodec
 
     public static void Write(ByteWriter writer, AdminReply reply)
     {
-        writer.Byte(reply.Done ? (byte)1 : (byte)0);
+        var hasRecord = reply.Committed is not null;
+        writer.Byte((byte)((reply.Done ? IsDone : 0) | (reply.IsUnknown ? IsUnknown : 0) | (hasRecord ? HasRecord : 0)));
         writer.Text(reply.Message);
+        if (reply.Committed is { } record)
+            ConfigurationCodec.Write(writer, record);
     }
 
-    public static AdminReply ReadAdminReply(ref ByteReader reader) => new(reader.Flags(1) == 1, reader.Text());
+    public static AdminReply ReadAdminReply(ref ByteReader reader)
+    {
+        var flags = reader.Flags(IsDone | IsUnknown | HasRecord);
+        return new AdminReply((flags & IsDone) != 0, reader.Text())
+        {
+            IsUnknown = (flags & IsUnknown) != 0,
+            Committed = (flags & HasRecord) != 0 ? ConfigurationCodec.Read(ref reader) : null,
+        };
+    }
 }

@@ -383,6 +383,7 @@ public class GoldenBytesTests
         ),
         ("admin request", new AdminRequest(AdminOrder.ForceRecovery), "0119000000000000000001"),
         ("admin reply", new AdminReply(true, "ok"), "011A000000000000000001026F6B"),
+        ("unknown admin reply", new AdminReply(false, "ok") { IsUnknown = true }, "011A000000000000000002026F6B"),
         (
             "scan question",
             new ScanQuestion(1, Boot, new ScanPosition(200, 63, Key), true),

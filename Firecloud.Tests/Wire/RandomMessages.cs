@@ -77,7 +77,11 @@ internal sealed class RandomMessages(Random random)
                 Expired = [Key(), .. Many(Key)],
             },
             MessageKind.AdminRequest => new AdminRequest((AdminOrder)random.Next(1, 3)),
-            MessageKind.AdminReply => new AdminReply(Flip(), $"wörtlich {Long()}"),
+            MessageKind.AdminReply => new AdminReply(Flip(), $"wörtlich {Long()}")
+            {
+                IsUnknown = Flip(),
+                Committed = Flip() ? ConfigurationRecord() : null,
+            },
             MessageKind.ScanQuestion => new ScanQuestion(Epoch(), Long(), Position(), Flip()),
             MessageKind.ScanAnswer => new ScanAnswer(
                 Member(),

@@ -35,7 +35,7 @@ internal static class MemberCommand
                 if (reply.Done)
                     writer.Bulk(reply.Message);
                 else
-                    writer.Error($"ERR {reply.Message.ReplaceLineEndings(" ")}");
+                    writer.Error($"{(reply.IsUnknown ? "UNKNOWN" : "ERR")} {reply.Message.ReplaceLineEndings(" ")}");
             };
         }
         catch (AskTimeoutException)

@@ -1,0 +1,162 @@
+using System.CommandLine;
+using System.Diagnostics;
+using Firecloud.Client;
+using Firecloud.Host.Doctor;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Spectre.Console;
+
+namespace Firecloud.Host.Commands;
+
+/// <summary>The state of an accepted change, as one node's status shows it.</summary>
+internal enum ChangeState
+{
+    /// <summary>The change is in progress, or the status is too old to show its result.</summary>
+    Pending,
+
+    /// <summary>The goal is reached.</summary>
+    Reached,
+
+    /// <summary>The change ended before its goal was reached.</summary>
+    Abandoned,
+}
+
+/// <summary>The state of a change and a human-readable description of it.</summary>
+/// <param name="State">The state.</param>
+/// <param name="Detail">The description; null if the status contains no information about the change.</param>
+internal readonly record struct ChangeProgress(ChangeState State, string? Detail = null);
+
+/// <summary>
+/// Waits for a change that the cluster has accepted. A refusal is no longer possible, so every failure is an unknown outcome.
+/// </summary>
+internal static class ChangeTracker
+{
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan MaxSilence = TimeSpan.FromSeconds(30);
+
+    public static Option<int> Wait { get; } =
+        NumberOption.Create("--wait", "Seconds to wait for the goal before exiting with code 4", 1, 604_800, normal: 86_400);
+
+    /// <summary>Compares a node's status with the goal of a membership command.</summary>
+    /// <param name="request">The command.</param>
+    /// <param name="committed">The record that the command committed.</param>
+    /// <param name="status">The status of any member.</param>
+    public static ChangeProgress OfMembership(MemberRequest request, ConfigurationRecord committed, NodeStatus status)
+    {
+        if (committed.IsNewerThan(status.Epoch, status.Revision))
+            return new ChangeProgress(ChangeState.Pending);
+        var goal = MemberChange.Members(committed.Goal ?? committed.Configuration);
+        var actual = string.Join(", ", status.Members.Select(m => $"{m.Address}={m.Votes}"));
+        // An abort has no goal, so a goal in a later record belongs to another operator's change.
+        var isAbort = request.Order == MemberOrder.Abort;
+        if (!isAbort && status.Goal == goal)
+            return new ChangeProgress(ChangeState.Pending, status.Change);
+        if (!isAbort && actual != goal)
+        {
+            return new ChangeProgress(
+                ChangeState.Abandoned,
+                $"The change was aborted or superseded. Its goal was {goal}; the members are now {actual}."
+            );
+        }
+        if (status is { Goal: null, Change: not null })
+            return new ChangeProgress(ChangeState.Pending, status.Change);
+        var joining = status.Members.FirstOrDefault(m => m.Address.Equals(request.Address, StringComparison.OrdinalIgnoreCase));
+        return joining is null or { Reachable: true, Voting: true }
+            ? new ChangeProgress(ChangeState.Reached)
+            : new ChangeProgress(ChangeState.Pending, $"waiting for {joining.Address} to start and catch up");
+    }
+
+    /// <summary>Checks whether the forced recovery of a node is complete.</summary>
+    /// <param name="node">The address of the recovering node.</param>
+    /// <param name="status">The status of any member.</param>
+    public static ChangeProgress OfRecovery(string node, NodeStatus status) =>
+        !status.Address.Equals(node, StringComparison.OrdinalIgnoreCase) ? new ChangeProgress(ChangeState.Pending)
+        : status.State == "voting" ? new ChangeProgress(ChangeState.Reached)
+        : status.State == "failed" ? new ChangeProgress(ChangeState.Abandoned, $"The recovery failed. {status.Why}")
+        : new ChangeProgress(ChangeState.Pending, status.Why);
+
+    /// <summary>Polls all members until one of them shows that the goal is reached.</summary>
+    /// <returns>The status of that member.</returns>
+    /// <exception cref="FirecloudException">The goal was not reached; the outcome is unknown.</exception>
+    public static async Task<NodeStatus> WaitAsync(
+        FirecloudClient client,
+        IReadOnlyList<string> nodes,
+        Func<NodeStatus, ChangeProgress> evaluate,
+        ParseResult parsed,
+        bool json,
+        CancellationToken stop
+    )
+    {
+        if (json || Console.IsErrorRedirected || Console.IsOutputRedirected)
+            return await PollAsync(_ => { });
+        var console = AnsiConsole.Create(new AnsiConsoleSettings { Out = new AnsiConsoleOutput(Console.Error) });
+        return await console.Status().StartAsync("…", context => PollAsync(text => context.Status(Markup.Escape(text))));
+
+        async Task<NodeStatus> PollAsync(Action<string> show)
+        {
+            using var deadline = CancellationTokenSource.CreateLinkedTokenSource(stop);
+            deadline.CancelAfter(TimeSpan.FromSeconds(parsed.GetValue(Wait)));
+            var (silence, last) = (Stopwatch.StartNew(), "accepted");
+            try
+            {
+                while (silence.Elapsed < MaxSilence)
+                {
+                    var survey = await ClusterSurvey.RunAsync(client, nodes, ClusterSurvey.Timeout, IsFinal, deadline.Token);
+                    foreach (var status in survey.Statuses)
+                    {
+                        var (state, detail) = evaluate(status);
+                        if (state == ChangeState.Reached)
+                            return status;
+                        if (state == ChangeState.Abandoned)
+                            throw new FirecloudException(detail!, mayHaveHappened: true);
+                    }
+                    await Task.Delay(PollInterval, deadline.Token);
+                }
+            }
+            catch (OperationCanceledException)
+            {
+                throw Unfinished(
+                    stop.IsCancellationRequested ? "The command was interrupted" : "The time of --wait expired",
+                    last
+                );
+            }
+            throw Unfinished($"No member reported on the change for {MaxSilence.TotalSeconds:0} s", last);
+
+            // Progress is recorded as each status arrives, because an unresponsive member delays the end of the survey.
+            bool IsFinal(NodeStatus status)
+            {
+                var (state, detail) = evaluate(status);
+                if (detail is not null)
+                {
+                    silence.Restart();
+                    show(last = detail);
+                }
+                return state != ChangeState.Pending;
+            }
+        }
+    }
+
+    /// <summary>Runs a command and maps its failure to an exit code.</summary>
+    public static async Task<int> RunAsync(bool json, Func<Task<int>> command)
+    {
+        try
+        {
+            return await command();
+        }
+        catch (FirecloudException e)
+        {
+            return Printer.Failure(e, json);
+        }
+        catch (OperationCanceledException)
+        {
+            // After a change is sent, a cancellation surfaces as a FirecloudException instead.
+            return Printer.Failure("refused", "The command was interrupted. Nothing was changed.", json, ExitCodes.Refused);
+        }
+    }
+
+    private static FirecloudException Unfinished(string reason, string last) =>
+        new(
+            $"{reason} (last state: {last}). The change was accepted and may still complete; see firecloud status.",
+            mayHaveHappened: true
+        );
+}

@@ -1,0 +1,89 @@
+using Firecloud.Host.Commands;
+using Firecloud.Host.Web;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Microsoft.AspNetCore.Http;
+using Xunit;
+
+namespace Firecloud.Tests.Commands;
+
+public sealed class ChangeTrackerTests
+{
+    private static readonly MemberRequest Add = new(MemberOrder.Add, "", "b:1", 1);
+
+    private static readonly PlannedChange Planned = MemberChange.Of(
+        new ConfigurationRecord(new Configuration([new Member("a", 1)], new Votes([1]), 1)),
+        Add,
+        whole: 1
+    );
+
+    [Theory]
+    [InlineData("Pending", 1, "a:1=1", null, null, true)] // The node has not seen the command yet.
+    [InlineData("Pending", 2, "a:1=1, b:1=0", "a:1=2, b:1=1", "step", true)]
+    [InlineData("Pending", 4, "a:1=2, b:1=1", null, "sweep", true)]
+    [InlineData("Pending", 4, "a:1=2, b:1=1", null, null, false)] // The new member does not vote yet.
+    [InlineData("Reached", 4, "a:1=2, b:1=1", null, null, true)]
+    [InlineData("Reached", 4, "a:1=2, b:1=1", "a:1=1, b:1=2", "step", true)] // The next change has begun.
+    [InlineData("Abandoned", 2, "a:1=1, b:1=0", null, null, true)]
+    [InlineData("Abandoned", 2, "a:1=1, b:1=0", "a:1=1", "step", true)]
+    public void OfMembership_compares_the_status_with_the_goal(
+        string expected,
+        uint epoch,
+        string members,
+        string? goal,
+        string? change,
+        bool isVoting
+    )
+    {
+        var status = Status("voting") with
+        {
+            Epoch = epoch,
+            Goal = goal,
+            Change = change,
+            Members =
+            [
+                .. members
+                    .Split(", ")
+                    .Select((m, i) => new MemberStatus(i, m[..3], m[4] - '0', false, true, isVoting, false, null, true, 0, null)),
+            ],
+        };
+        Assert.Equal(expected, $"{ChangeTracker.OfMembership(Add, Planned.Record!, status).State}");
+    }
+
+    [Theory]
+    [InlineData("Pending", "a:1", "recovering")]
+    [InlineData("Pending", "b:1", "voting")]
+    [InlineData("Reached", "a:1", "voting")]
+    [InlineData("Abandoned", "a:1", "failed")]
+    public void OfRecovery_is_reached_only_when_the_forced_node_votes(string expected, string node, string state) =>
+        Assert.Equal(expected, $"{ChangeTracker.OfRecovery(node, Status(state)).State}");
+
+    [Theory]
+    [InlineData(true, false, 200)]
+    [InlineData(false, true, 202)]
+    [InlineData(false, false, 409)]
+    [InlineData(false, null, 504)]
+    public async Task MemberEndpoint_maps_every_outcome_to_its_status_code(bool isDryRun, bool? isCommitted, int expected)
+    {
+        var reply = Planned.ToReply(isDryRun, isCommitted);
+        Assert.Equal(isCommitted is null, reply.IsUnknown);
+        var context = new DefaultHttpContext();
+        await MemberPaths.WriteReplyAsync(context, reply);
+        Assert.Equal(expected, context.Response.StatusCode);
+    }
+
+    private static NodeStatus Status(string state) =>
+        new()
+        {
+            Node = 0,
+            Address = "a:1",
+            State = state,
+            Epoch = 1,
+            Shards = 1,
+            VotesReachable = 1,
+            VotesNeeded = 1,
+            Serving = true,
+            Members = [],
+            Counters = new Dictionary<string, long>(),
+        };
+}
