@@ -108,7 +108,6 @@ public static class FirecloudBackup
         var summary = Verify(file, progress, cancellationToken);
         var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
         Check(summary, cluster);
-        var report = new Pace(progress);
         if (!force && await CountAsync(client, cluster, most: 1, cancellationToken).ConfigureAwait(false) > 0)
         {
             throw new FirecloudException(
@@ -120,8 +119,27 @@ public static class FirecloudBackup
             await new RestoreEpoch(client, summary.Header.Begun)
                 .RaiseAboveAsync(Math.Max(summary.HighestEpoch, summary.Header.Epoch), cancellationToken)
                 .ConfigureAwait(false);
-            cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
         }
+        try
+        {
+            return await ApplyAsync(client, file, summary, new Pace(progress), cancellationToken).ConfigureAwait(false);
+        }
+        catch (Exception e) when (e is FirecloudException { MayHaveHappened: false } or BackupFileException or IOException)
+        {
+            throw new FirecloudException(e.Message, mayHaveHappened: true);
+        }
+    }
+
+    // Every step here can change the cluster, so no failure counts as a refusal.
+    private static async Task<BackupSummary> ApplyAsync(
+        FirecloudClient client,
+        string file,
+        BackupSummary summary,
+        Pace report,
+        CancellationToken cancellationToken
+    )
+    {
+        var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
         var lasting = 0L; // others may be gone by now
         using (var reader = new BackupReader(file))
         {

@@ -114,6 +114,10 @@ public static class FirecloudLines
         {
             throw new FirecloudException(e.Message, mayHaveHappened: true);
         }
+        catch (IOException e)
+        {
+            throw new FirecloudException($"Reading the input failed: {e.Message}", mayHaveHappened: true);
+        }
         await puts.CompleteAsync().ConfigureAwait(false);
         report.End("import", puts.Done, puts.Bytes);
         return puts.Done;

@@ -18,6 +18,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
 
     private readonly DateTimeOffset _startedAt = DateTimeOffset.UtcNow;
     private long _reached;
+    private bool _mayHaveChanged;
 
     /// <summary>Completes when every later write, from any client and in any shard, gets a version above the old ones.</summary>
     /// <param name="savedEpoch">An epoch of the old cluster at the time when the data was saved.</param>
@@ -36,8 +37,15 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
                 $"The max is {Epochs.MaxRestored}. The data has epoch {savedEpoch} and the clock shows {_startedAt:u}."
             );
         }
-        await ProposeAsync((uint)target, cancellationToken).ConfigureAwait(false);
-        await WaitForQuorumAsync((uint)target, cancellationToken).ConfigureAwait(false);
+        try
+        {
+            await ProposeAsync((uint)target, cancellationToken).ConfigureAwait(false);
+            await WaitForQuorumAsync((uint)target, cancellationToken).ConfigureAwait(false);
+        }
+        catch (FirecloudException e) when (_mayHaveChanged)
+        {
+            throw new FirecloudException(e.Message, mayHaveHappened: true);
+        }
 
         // The next restore of the same data must derive its epoch from a later second.
         while (DateTimeOffset.UtcNow.ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
@@ -56,8 +64,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
     {
         var request = new MemberRequest(MemberOrder.RaiseEpoch, "", "", (int)epoch);
         var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-        var members = cluster.Configuration.Members.Where(m => m != Member.Nobody).Select(m => m.ToString());
-        var nodes = new Queue<string>(client.Nodes.Contacts.Union(members));
+        var nodes = new Queue<string>(client.Nodes.Contacts.Union(Membership.Of(cluster.Configuration.Members).Nodes));
         string? refusal = null;
         string? timeout = null;
         while (cluster.Configuration.Epoch < epoch)
@@ -66,7 +73,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
                 throw Failure(epoch, refusal ?? timeout);
             try
             {
-                var reply = await client.Nodes.OrderAsync(node, request, RequestTimeout).ConfigureAwait(false);
+                var reply = await client.Nodes.OrderAsync(node, request, RequestTimeout, cancellationToken).ConfigureAwait(false);
+                _mayHaveChanged |= reply.Done;
                 if (reply.Done)
                     return;
                 refusal = reply.Message;
@@ -74,6 +82,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
             catch (FirecloudException e)
             {
                 timeout = e.Message;
+                _mayHaveChanged |= e.MayHaveHappened;
             }
             cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
         }
