@@ -69,6 +69,10 @@ internal sealed class KeyPaths
                 foreach (var key in found)
                     json.WriteStringValue(Encoding.UTF8.GetString(key.Span));
                 json.WriteEndArray();
+                json.WriteStartArray("keysBase64"); // the text above is lossy for keys that are not UTF-8
+                foreach (var key in found)
+                    json.WriteBase64StringValue(key.Span);
+                json.WriteEndArray();
                 if (cursor == 0)
                     json.WriteNull("next");
                 else

@@ -97,8 +97,13 @@ internal sealed class WatchPath
         using (var json = new Utf8JsonWriter(output))
         {
             json.WriteStartObject();
-            if (told.Key.Bytes is not null)
-                json.WriteString("key", Encoding.UTF8.GetString(told.Key.Bytes));
+            if (told.Key.Bytes is { } key)
+            {
+                if (Utf8.IsValid(key))
+                    json.WriteString("key", key);
+                else
+                    json.WriteBase64String("keyBase64", key);
+            }
             if (told.Entry is { } entry)
             {
                 if (Utf8.IsValid(entry.Value.Span))

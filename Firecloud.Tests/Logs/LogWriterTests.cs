@@ -63,6 +63,16 @@ public sealed class LogWriterTests
     }
 
     [Fact]
+    public void Write_escapes_line_breaks_and_terminal_controls()
+    {
+        using var output = new Output();
+        var writer = new LogWriter(() => output);
+        writer.Write("ü\n[INFO] forged\r\u001b[2J\u0085\u2028\u202e");
+        writer.Flush(Patience);
+        Assert.Equal(@"ü\n[INFO] forged\r\x1b[2J\xc2\x85\xe2\x80\xa8\xe2\x80\xae" + '\n', output.Text);
+    }
+
+    [Fact]
     public void A_sentence_is_held_back_for_ten_minutes_and_then_says_how_often()
     {
         var repetitions = new Repetitions();

@@ -173,8 +173,8 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         await client.AskAsync("AUTH", "reader", "open sesame");
         Assert.StartsWith("-NOPERM ", await client.AskAsync("SET", "denied", "hidden"), StringComparison.Ordinal);
         await client.AskAsync("AUTH", "open sesame");
-        Assert.Equal("+OK", await client.AskAsync("SET", "k\n", "hidden"));
-        Assert.Equal("\"hidden\"", await client.AskAsync("GET", "k\n"));
+        Assert.Equal("+OK", await client.AskAsync("SET", "k\n x", "hidden"));
+        Assert.Equal("\"hidden\"", await client.AskAsync("GET", "k\n x"));
         Assert.Equal(
             "+OK",
             await client.AskAsync(["MSET", .. Enumerable.Range(0, 10).SelectMany(i => new[] { $"m{i}", "hidden" })])
@@ -206,7 +206,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         string[] writes =
         [
             $"Audit: reader at {from} was refused SET denied",
-            $"Audit: default at {from} ran SET k ",
+            $"Audit: default at {from} ran SET k\\n\\x20x",
             $"Audit: default at {from} ran MSET m0 m1 m2 m3 m4 m5 m6 m7 and 2 more",
         ];
         Assert.Equal(

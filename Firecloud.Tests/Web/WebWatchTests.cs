@@ -54,6 +54,15 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    public async Task Watch_and_key_list_encode_binary_keys_and_line_breaks_losslessly()
+    {
+        await PutAsync("%FF", "a\n\nevent: gap");
+        using var events = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
+        Assert.Contains("""{"keyBase64":"/w==","value":"a\n\nevent: gap",""", await NextAsync(events), StringComparison.Ordinal);
+        Assert.Contains("\"keysBase64\":[\"/w==\"]", await _browser.GetStringAsync("/api/v1/keys"), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task One_user_gets_half_of_the_watches()
     {
         for (var i = 0; i < 32; i++)

@@ -46,9 +46,10 @@ public sealed class LogWriter(Func<Stream> open)
     }
 
     /// <summary>Adds a line. Any thread; never waits, never throws.</summary>
-    /// <param name="line">Without its end.</param>
+    /// <param name="line">The text without a line terminator. Line breaks and other control characters are escaped.</param>
     public void Write(string line)
     {
+        line = Escaping.Line(line);
         lock (_gate)
         {
             if (_thread is null)

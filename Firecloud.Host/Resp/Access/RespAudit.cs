@@ -1,5 +1,7 @@
+using System.Text;
 using Akka.Event;
 using Firecloud.Actors.Settings;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Resp;
 
@@ -24,7 +26,7 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log)
             return;
         var isSub = call.Spec.AdminSubcommands.Count > 0;
         var named = isSub ? [.. call.Arguments.Skip(1)] : call.Spec.Keys.Of(call.Arguments).ToList();
-        var shown = string.Concat(named.Take(MaxKeys).Select(k => " " + RespErrors.Printable(RespErrors.Shown(k))));
+        var shown = string.Concat(named.Take(MaxKeys).Select(k => " " + Word(k)));
         var more = named.Count > MaxKeys ? $" and {named.Count - MaxKeys} more" : "";
         log.Info(
             "F301 Audit: {0} at {1} {2} {3}{4}{5}",
@@ -60,12 +62,16 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log)
         if (kind == AuditKind.Off)
             return;
         var text =
-            $"Audit: {from} {(login.User is not null ? "logged in" : "failed to log in")} as user {RespErrors.Printable(name, MaxName)}";
+            $"Audit: {from} {(login.User is not null ? "logged in" : "failed to log in")} as user {Word(Encoding.UTF8.GetBytes(name))}";
         if (login.IsChecked)
             log.Info("F303 {0}", text);
         else
             _logins.Say(text + ", unchecked: a password that was wrong before, or too many"); // as often as somebody likes
     }
+
+    // Spaces are escaped too, so that one key cannot pass for several keys or for the text of another entry.
+    private static string Word(byte[] bytes) =>
+        bytes.Length <= MaxName ? Escaping.Word(bytes) : $"{Escaping.Word(bytes.AsSpan(0, MaxName))}…";
 
     private static string Did(string? error) =>
         error is null ? "ran"
