@@ -26,4 +26,13 @@ internal static class ExitCodes
 
     /// <summary>A bug.</summary>
     public const int Bug = 70;
+
+    /// <summary>The program given to the lock command exists but cannot be executed.</summary>
+    public const int CannotExecute = 126;
+
+    /// <summary>The program given to the lock command was not found.</summary>
+    public const int CommandNotFound = 127;
+
+    /// <summary>Added to the number of the signal that ended a command. A write in flight may have been applied.</summary>
+    public const int Signal = 128;
 }

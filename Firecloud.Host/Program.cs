@@ -1,9 +1,9 @@
 // Program.cs - the command line: runs a node, or one client command. Exit codes: ExitCodes.cs.
 using System.CommandLine;
+using System.CommandLine.Invocation;
 using Firecloud.Host;
 using Firecloud.Host.Commands;
 
-PrivateFiles.Begin();
 var root = new RootCommand("Firecloud: a strongly consistent, replicated key-value store. Runs a node, or one client command.");
 RunCommand.AddTo(root);
 foreach (
@@ -23,36 +23,33 @@ foreach (
     root.Subcommands.Add(command);
 }
 
-// A value may begin with @: that is no name of a file with further arguments.
-var parsed = root.Parse(args, new ParserConfiguration { ResponseFileTokenReplacer = null });
-
-// What the system hands over is bytes; those that are no UTF-8 arrive as this character.
-if (args.FirstOrDefault(a => a.Contains('\uFFFD', StringComparison.Ordinal)) is { } lost)
+ParseResult parsed;
+try
 {
-    Printer.Error($"'{lost}' is not UTF-8 text. Give a value's bytes with --stdin, a key's with --key-base64.");
-    return ExitCodes.BadInput;
+    parsed = CommandLine.Parse(root, args);
 }
-if (parsed.Errors.Count > 0)
+catch (BadInputException e)
 {
-    foreach (var error in parsed.Errors)
-        Printer.Error(error.Message);
+    Printer.Error(e.Message);
     Printer.Error("Try 'firecloud --help'.");
     return ExitCodes.BadInput;
 }
 
-// The library's own handler of exceptions returns 1, which says "no" here.
-var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false };
-
-// Nodes and locks end by their own handlers of signals and in their own time; the library's would end them after 2 s, whatever
-// they were doing.
+// The library's exception handler returns 1, which means "no" here. Its signal handler would end the process after 2 s.
+var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null };
 var isNode = parsed.CommandResult.Command == root;
-if (isNode || parsed.CommandResult.Command.Name == LockCommand.Name)
-    invocation.ProcessTerminationTimeout = null;
+
+// The lock command creates no files, and its child must inherit the caller's umask.
+if (parsed.CommandResult.Command.Name != LockCommand.Name)
+    PrivateFiles.Begin();
 if (!isNode)
     StandardOutput.Use();
 try
 {
-    return await parsed.InvokeAsync(invocation);
+    // A node handles signals itself. A synchronous command does not contact the cluster, so a signal simply ends it.
+    return isNode || parsed.Action is SynchronousCommandLineAction
+        ? await parsed.InvokeAsync(invocation)
+        : await Interruption.RunAsync(stop => parsed.InvokeAsync(invocation, stop));
 }
 catch (Exception e) when (e is IOException or UnauthorizedAccessException)
 {

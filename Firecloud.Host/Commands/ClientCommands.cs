@@ -1,6 +1,7 @@
 using System.CommandLine;
 using System.CommandLine.Parsing;
 using Firecloud.Client;
+using Firecloud.Host.Jobs;
 using Firecloud.Protocol;
 using Firecloud.Transport;
 
@@ -19,7 +20,7 @@ internal static class ClientCommands
         Validators = { result => CheckNodes(result, result.GetValueOrDefault<string[]>()) },
     };
 
-    private static readonly Option<bool> Json = new("--json") { Description = "Print one JSON object." };
+    private static readonly Option<bool> Json = new("--json") { Description = "Print JSON instead of text." };
 
     private static readonly Option<int> Timeout = new("--timeout")
     {
@@ -36,8 +37,8 @@ internal static class ClientCommands
             CompareAndSet(),
             Increment(),
             TimeToLive(),
-            ScanCommand.Create(),
-            WatchCommand.Create(),
+            ScanCommand.Create(Json),
+            WatchCommand.Create(Json),
             LockCommand.Create(),
             LoadCommand.Create(),
             StatusCommand.Create(Nodes, Json, Timeout),
@@ -212,7 +213,7 @@ internal static class ClientCommands
                 parsed,
                 new FirecloudClientOptions { OperationTimeout = time, ConnectTimeout = time }
             );
-            await using var client = await FirecloudClient.ConnectAsync(parsed.GetValue(Nodes)!, options);
+            await using var client = await FirecloudClient.ConnectAsync(parsed.GetValue(Nodes)!, options, Interruption.Token);
             return await run(client, time);
         }
         catch (BadInputException e)
@@ -246,6 +247,8 @@ internal static class ClientCommands
     }
 
     private static string[] NodesOfEnvironment() =>
-        Environment.GetEnvironmentVariable("FIRECLOUD_NODES")?.Split([' ', ','], StringSplitOptions.RemoveEmptyEntries)
-        ?? DefaultNodes;
+        (
+            Environment.GetEnvironmentVariable($"{Launcher.ScriptPrefix}NODES")
+            ?? Environment.GetEnvironmentVariable("FIRECLOUD_NODES")
+        )?.Split([' ', ','], StringSplitOptions.RemoveEmptyEntries) ?? DefaultNodes;
 }

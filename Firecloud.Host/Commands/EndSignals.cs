@@ -1,18 +1,21 @@
 using System.Runtime.InteropServices;
+using Firecloud.Host.Jobs;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>The signals that tell a node to end: SIGTERM, SIGINT, SIGQUIT and SIGHUP (its terminal is gone).</summary>
+/// <summary>Handles the termination signals: SIGTERM, SIGINT, SIGQUIT and SIGHUP.</summary>
 internal sealed class EndSignals : IDisposable
 {
     private readonly TaskCompletionSource _asked = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly PosixSignalRegistration[] _registrations;
 
-    public EndSignals() =>
+    /// <param name="onSignal">Receives the number of every signal.</param>
+    public EndSignals(Action<int>? onSignal = null) =>
         _registrations = [
-            .. new[] { PosixSignal.SIGTERM, PosixSignal.SIGINT, PosixSignal.SIGQUIT, PosixSignal.SIGHUP }.Select(s =>
-                PosixSignalRegistration.Create(s, OnSignal)
-            ),
+            Register(PosixSignal.SIGTERM, Libc.SigTerm, onSignal),
+            Register(PosixSignal.SIGINT, Libc.SigInt, onSignal),
+            Register(PosixSignal.SIGQUIT, Libc.SigQuit, onSignal),
+            Register(PosixSignal.SIGHUP, Libc.SigHup, onSignal),
         ];
 
     /// <summary>Ends with the first signal.</summary>
@@ -24,9 +27,11 @@ internal sealed class EndSignals : IDisposable
             registration.Dispose();
     }
 
-    private void OnSignal(PosixSignalContext context)
-    {
-        context.Cancel = true; // the runtime would end the process at once
-        _asked.TrySetResult();
-    }
+    private PosixSignalRegistration Register(PosixSignal signal, int number, Action<int>? onSignal) =>
+        PosixSignalRegistration.Create(signal, context =>
+        {
+            context.Cancel = true; // otherwise the runtime ends the process immediately
+            _asked.TrySetResult();
+            onSignal?.Invoke(number);
+        });
 }

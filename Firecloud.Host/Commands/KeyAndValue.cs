@@ -66,14 +66,26 @@ internal static class KeyAndValue
     {
         if (!parsed.GetValue(FromInput))
             return parsed.GetValue(value) is { } text ? StoreValue.FromString(text) : default(StoreValue?);
-        await using var input = Console.OpenStandardInput();
         var bytes = new byte[LongestValue + 1];
-        var length = await input.ReadAtLeastAsync(bytes, bytes.Length, throwOnEndOfStream: false, stop);
+        var length = await Task.Run(() => ReadInput(bytes), stop).WaitAsync(stop); // the read itself cannot be cancelled
         return length <= LongestValue
             ? StoreValue.FromByteArray(bytes[..length])
             : throw new BadInputException(
                 $"The standard input has more than {LongestValue} bytes; no value is longer. Nothing was written."
             );
+    }
+
+    private static int ReadInput(byte[] buffer)
+    {
+        try
+        {
+            using var input = Console.OpenStandardInput();
+            return input.ReadAtLeast(buffer, buffer.Length, throwOnEndOfStream: false);
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            throw new BadInputException($"The standard input cannot be read: {e.Message}. Nothing was written.");
+        }
     }
 
     private static byte[]? TryDecode(string text)

@@ -1,7 +1,7 @@
 using System.CommandLine;
 using System.ComponentModel;
-using System.Diagnostics;
 using Firecloud.Client;
+using Firecloud.Host.Jobs;
 
 namespace Firecloud.Host.Commands;
 
@@ -22,79 +22,79 @@ internal static class LockCommand
         };
         var wait = NumberOption.Create("--wait", "Seconds to wait for the lock", 0, 86_400, normal: 86_400);
         var lease = NumberOption.Create("--lease", "Seconds that others wait for it when this machine dies", 1, 3600, normal: 15);
+        var grace = NumberOption.Create("--grace", "Seconds between a termination signal and SIGKILL", 0, 86_400, normal: 10);
         var command = ClientCommands.AddOptionsTo(
             new Command(
                 Name,
-                "Run a command while a lock is held: lock nightly -- ./report.sh. When the lock is lost the command is killed, before "
-                    + "anybody else can have the lock. Exit code: the command's; 1 when somebody else has the lock; 3 when it was lost."
+                "Run a command while holding a lock: lock nightly -- ./report.sh. The lock is released after all processes of the "
+                    + "command have ended, and they are killed if the lock is lost. Exit code: the command's; 1 if another client holds "
+                    + "the lock; 4 if the lock was lost; 126 if the command cannot be executed; 127 if it is not found."
             )
         );
         command.Arguments.Add(name);
         command.Arguments.Add(run);
         command.Options.Add(wait);
         command.Options.Add(lease);
-        command.SetAction((parsed, _) => ClientCommands.RunAsync(parsed, async (client, _) =>
+        command.Options.Add(grace);
+        command.SetAction(
+            async (parsed, stop) =>
+            {
+                var words = parsed.GetValue(run)!;
+                if (!OperatingSystem.IsLinux())
+                    return Fail("refused", "The lock command requires Linux. Use the client library instead.", ExitCodes.BadInput);
+                if (Launcher.Find(words[0]) is not { } path)
                 {
-                    using var stop = new CancellationTokenSource();
-                    using var end = new EndSignals();
-                    end.Asked.GetAwaiter().OnCompleted(stop.Cancel);
-                    var options = new LockOptions
+                    var message = $"'{words[0]}' was not found in PATH. For a file in the working directory, write ./{words[0]}.";
+                    return Fail("refused", message, ExitCodes.CommandNotFound);
+                }
+                var options = new LockOptions
+                {
+                    Wait = TimeSpan.FromSeconds(parsed.GetValue(wait)),
+                    Lease = TimeSpan.FromSeconds(parsed.GetValue(lease)),
+                };
+                return await ClientCommands.RunAsync(parsed, async (client, _) =>
                     {
-                        Wait = TimeSpan.FromSeconds(parsed.GetValue(wait)),
-                        Lease = TimeSpan.FromSeconds(parsed.GetValue(lease)),
-                    };
-                    var answer = await client.TryLockAsync(parsed.GetValue(name)!, options, stop.Token);
-                    if (answer is Done<FirecloudLock?>(null))
-                        return Printer.Failure("held", "Somebody else has the lock.", json: false, ExitCodes.No);
-                    await using var held = answer.Result!;
-                    return await RunAsync(parsed.GetValue(run)!, held, stop.Token);
-                }));
+                        var result = await client.LockUnlessCancelledAsync(parsed.GetValue(name)!, options, stop);
+                        await using var held = result.Result;
+                        return held is null
+                            ? Fail("held", "Somebody else has the lock.", ExitCodes.No)
+                            : await RunAsync(path, words, held, TimeSpan.FromSeconds(parsed.GetValue(grace)));
+                    });
+            }
+        );
         return command;
     }
 
-    private static async Task<int> RunAsync(string[] words, FirecloudLock held, CancellationToken stop)
+    private static async Task<int> RunAsync(string path, string[] words, FirecloudLock held, TimeSpan grace)
     {
-        var info = new ProcessStartInfo(words[0], words[1..]) { UseShellExecute = false };
-        info.Environment[TokenVariable] = held.Token;
-        using var process = new Process { StartInfo = info };
+        // The warning is written by another thread, because a full error stream must not block the supervisor.
+        var job = new Job(grace, () => held.IsHeld, warning => _ = Task.Run(() => Printer.Error(warning)));
+        Interruption.ForwardTo(job.Terminate);
+        JobResult result;
         try
         {
-            process.Start();
+            result = await Task.Factory.StartNew(
+                () => job.Run(path, words, (TokenVariable, held.Token)),
+                CancellationToken.None,
+                TaskCreationOptions.LongRunning,
+                TaskScheduler.Default
+            );
         }
         catch (Win32Exception e)
         {
-            return Printer.Failure("refused", $"{words[0]} can't be run: {e.Message}.", json: false, ExitCodes.BadInput);
+            var code = e.NativeErrorCode == Libc.NoSuchFile ? ExitCodes.CommandNotFound : ExitCodes.CannotExecute;
+            return Fail("refused", $"'{path}' cannot be executed: {e.Message}. Check its path, permissions and #! line.", code);
         }
-        await using var lost = held.Lost.Register(() => Kill(process));
-        await using var ends = stop.Register(() => Terminate(process)); // it may clean up; the lock stays until it has ended
-        await process.WaitForExitAsync(CancellationToken.None);
-        return held.Lost.IsCancellationRequested
-            ? Printer.Failure("lost", $"The lock was lost, and {words[0]} was killed.", json: false, ExitCodes.Refused)
-            : process.ExitCode;
+        if (result.WasRevoked)
+            return Fail("lost", $"The lock was lost, and {words[0]} was killed.", ExitCodes.Unknown);
+        if (result.LeftProcesses)
+            Printer.Error($"{words[0]} left processes running; they were terminated. End the script with 'wait' to let them finish.");
+        if (result.ExceededGrace)
+            Printer.Error($"Processes were still running after {grace.TotalSeconds} s and were killed. Use --grace to allow more time.");
+        if (result.TookCtrlC)
+            Interruption.ReturnCtrlCToCaller();
+        return result.ExitCode;
     }
 
-    private static void Kill(Process process)
-    {
-        try
-        {
-            process.Kill(entireProcessTree: true);
-        }
-        catch (Exception e) when (e is Win32Exception or InvalidOperationException or AggregateException)
-        {
-            if (!process.HasExited)
-                Printer.Error($"The lock is lost, and process {process.Id} can't be killed: {e.Message} End it at once.");
-        }
-    }
-
-    private static void Terminate(Process process)
-    {
-        try
-        {
-            using var kill = Process.Start("kill", ["-TERM", $"{process.Id}"]);
-        }
-        catch (Win32Exception)
-        {
-            Kill(process);
-        }
-    }
+    private static int Fail(string status, string message, int code) => Printer.Failure(status, message, json: false, code);
 }

@@ -6,18 +6,23 @@ using System.Text.Json.Nodes;
 using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Protocol;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Prints answers, as text or JSON, and says the exit code. Bytes that are no UTF-8 text are printed as they are, and as base64
-/// in JSON.
+/// Prints results as text or JSON and returns the exit code. Stored data is escaped wherever it shares the output with other
+/// text. In JSON, bytes that are not UTF-8 are printed as base64.
 /// </summary>
 /// <remarks>
 /// An answer that can't be written ends in an <see cref="IOException"/>; what only explains an exit code never does.
 /// </remarks>
 internal static class Printer
 {
+    private const string Absent = "(absent)";
+    private const string NoValue = "nothing";
+    private const string OldValueUnknown = "(done; the value before is not known any more)";
+
     private static readonly JsonSerializerOptions Readable = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>"1 key", "2 keys".</summary>
@@ -27,14 +32,14 @@ internal static class Printer
         {
             var bytesOnly = raw && !json;
             if (entry is null)
-                return bytesOnly ? ExitCodes.No : Answered(json, ExitCodes.No, "(absent)", ("found", false));
+                return bytesOnly ? ExitCodes.No : Answered(json, ExitCodes.No, Absent, ("found", false));
             if (bytesOnly)
                 StandardOutput.Write(entry.Value.Span);
             else
                 Answered(
                     json,
                     ExitCodes.Done,
-                    entry.Value,
+                    json || Console.IsOutputRedirected ? entry.Value : Escaped(entry.Value, Absent),
                     ("found", true),
                     Field("value", entry.Value),
                     ("version", $"{entry.Version}")
@@ -69,7 +74,7 @@ internal static class Printer
                 : Answered(
                     json,
                     ExitCodes.No,
-                    (byte[])[.. "not swapped; there is "u8, .. swap.Current is { } current ? current.Value.Span : "nothing"u8],
+                    (byte[])[.. "not swapped; there is "u8, .. Escaped(swap.Current?.Value, NoValue)],
                     ("swapped", false),
                     Field("value", swap.Current?.Value),
                     ("version", swap.Current?.Version.ToString())
@@ -79,6 +84,39 @@ internal static class Printer
     public static int Number(Answer<long> answer, bool json) =>
         Print(answer, json, number => Answered(json, ExitCodes.Done, $"{number}", ("number", number)));
 
+    /// <summary>Prints one line of scan or watch as escaped fields or as JSON. Null parts are omitted.</summary>
+    public static void Row(bool json, string? eventName, byte[]? key, Entry? entry)
+    {
+        if (!json)
+        {
+            string?[] fields =
+            [
+                eventName,
+                key is null ? null : Escaping.Field(key),
+                entry is null ? null : Escaping.Field(entry.Value.Span),
+            ];
+            WriteLine(string.Join('\t', fields.OfType<string>()));
+            return;
+        }
+        var row = new JsonObject();
+        if (eventName is not null)
+            row["event"] = eventName;
+        if (key is not null)
+            Add(Field("key", key));
+        if (entry is not null)
+        {
+            Add(Field("value", entry.Value));
+            row["version"] = $"{entry.Version}";
+            if (entry.ExpiresAt is { } time)
+                row["expiresAtMs"] = time.ToUnixTimeMilliseconds();
+        }
+        WriteLine(row.ToJsonString(Readable));
+
+        void Add((string Name, JsonNode? Value) field) => row[field.Name] = field.Value;
+
+        static void WriteLine(string line) => StandardOutput.Write(Encoding.UTF8.GetBytes(line + '\n'));
+    }
+
     public static int Failure(string status, string message, bool json, int code)
     {
         try
@@ -86,9 +124,9 @@ internal static class Printer
             if (json)
                 Console.WriteLine(new JsonObject { ["status"] = status, ["message"] = message }.ToJsonString(Readable));
             else
-                Console.Error.WriteLine($"{status}: {message}");
+                Console.Error.WriteLine($"{status}: {Indented(message)}");
         }
-        catch (IOException)
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             // The code says it too.
         }
@@ -100,9 +138,9 @@ internal static class Printer
     {
         try
         {
-            Console.Error.WriteLine($"firecloud: {message}");
+            Console.Error.WriteLine($"firecloud: {Indented(message)}");
         }
-        catch (IOException)
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             // The code says it too.
         }
@@ -129,11 +167,21 @@ internal static class Printer
         : Utf8.IsValid(some.Span) ? (name, Encoding.UTF8.GetString(some.Span))
         : (name + "Base64", Convert.ToBase64String(some.Span));
 
+    // A value that equals a placeholder has its first byte escaped, so that the two can be distinguished.
+    private static byte[] Escaped(ReadOnlyMemory<byte>? value, string placeholder)
+    {
+        if (value is not { } bytes)
+            return Encoding.UTF8.GetBytes(placeholder);
+        var text = Escaping.Field(bytes.Span);
+        return Encoding.UTF8.GetBytes(text == placeholder || text == OldValueUnknown ? $@"\x{(int)text[0]:x2}{text[1..]}" : text);
+    }
+
+    // Messages quote arguments and file contents. Continuation lines are indented so that they cannot pass for another message.
+    private static string Indented(string message) => string.Join("\n  ", message.Split('\n').Select(Escaping.Line));
+
     private static int Old(Replaced old, bool json, int code)
     {
-        var shown = old.OldKnown
-            ? old.Old ?? "(absent)"u8.ToArray()
-            : "(done; the value before is not known any more)"u8.ToArray();
+        var shown = old.OldKnown ? Escaped(old.Old, Absent) : Encoding.UTF8.GetBytes(OldValueUnknown);
         return Answered(json, code, shown, Field("old", old.Old), ("oldKnown", old.OldKnown), ("version", $"{old.Version}"));
     }
 

@@ -1,4 +1,5 @@
 using System.Text;
+using Firecloud.Host.Jobs;
 using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Host.Commands;
@@ -17,6 +18,22 @@ internal static class StandardOutput
     /// <summary>Writes bytes as they are.</summary>
     /// <exception cref="IOException">It is full, or nobody reads it any more.</exception>
     public static void Write(ReadOnlySpan<byte> bytes) => Stream.Write(bytes);
+
+    /// <summary>Calls an action when the reader closes the output, even if nothing is being written.</summary>
+    public static void WhenClosed(Action action)
+    {
+        if (!OperatingSystem.IsLinux())
+            return;
+        new Thread(Wait) { IsBackground = true, Name = "stdout" }.Start();
+
+        void Wait()
+        {
+            // With no events requested, poll reports only errors and hangups. A signal makes it return -1.
+            var request = new Libc.PollRequest(Descriptor: 1, Requested: 0, Returned: 0);
+            while (Libc.poll(ref request, 1, Timeout.Infinite) < 0) { }
+            action();
+        }
+    }
 
     private static Stream Open()
     {

@@ -1,5 +1,4 @@
 using System.CommandLine;
-using System.Text;
 using Firecloud.Client;
 
 namespace Firecloud.Host.Commands;
@@ -7,37 +6,42 @@ namespace Firecloud.Host.Commands;
 /// <summary>watch: says what changes.</summary>
 internal static class WatchCommand
 {
-    public static Command Create()
+    public static Command Create(Option<bool> json)
     {
         var prefix = new Argument<string>("PREFIX") { Description = "What the keys begin with.", DefaultValueFactory = _ => "" };
         var changes = new Option<bool>("--changes") { Description = "Only what changes from now on, not what is there." };
         var command = ClientCommands.AddOptionsTo(
             new Command(
                 "watch",
-                "Print each change of a key: set or deleted, a tab, the key, a tab, the value. current: what follows are changes. gap: some may have been missed; all keys "
-                    + "that are there follow."
+                "Print one line per event: set or deleted, the key and the value, separated by tabs and with backslash escapes. After "
+                    + "'current', only changes follow. After 'gap', changes may have been missed and all existing keys follow."
             )
         );
         command.Arguments.Add(prefix);
         command.Options.Add(changes);
+        command.Options.Add(json);
         command.SetAction((parsed, stop) => ClientCommands.RunAsync(parsed, async (client, _) =>
                 {
                     var options = new WatchOptions { OnlyChanges = parsed.GetValue(changes) };
-                    try
-                    {
-                        await foreach (var told in client.WatchAsync(parsed.GetValue(prefix)!, options, stop))
-                        {
-                            var what = told.Kind.ToString().ToLowerInvariant();
-                            var key = told.Key.Bytes is null ? "" : $"\t{Encoding.UTF8.GetString(told.Key.Bytes)}";
-                            Console.WriteLine($"{what}{key}{(told.Entry is null ? "" : $"\t{told.Entry.Text}")}");
-                        }
-                    }
-                    catch (ArgumentException e)
-                    {
-                        throw new BadInputException(e.Message);
-                    }
+                    var closed = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+                    StandardOutput.WhenClosed(() => closed.SetException(new IOException("Broken pipe")));
+                    var events = client.WatchAsync(parsed.GetValue(prefix)!, options, stop);
+                    await await Task.WhenAny(PrintAsync(events, parsed.GetValue(json)), closed.Task);
                     return ExitCodes.Done;
                 }));
         return command;
+    }
+
+    private static async Task PrintAsync(IAsyncEnumerable<WatchEvent> events, bool json)
+    {
+        try
+        {
+            await foreach (var change in events)
+                Printer.Row(json, change.Kind.ToString().ToLowerInvariant(), change.Key.Bytes, change.Entry);
+        }
+        catch (ArgumentException e)
+        {
+            throw new BadInputException(e.Message);
+        }
     }
 }

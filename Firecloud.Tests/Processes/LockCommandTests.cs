@@ -26,7 +26,7 @@ public sealed class LockCommandTests
             await cluster.Node(node).KillAsync();
         var ended = await lost;
         Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(15));
-        Assert.True(ended.ExitCode == 3, $"{ended}");
+        Assert.True(ended.ExitCode == 4, $"{ended}");
         Assert.Contains("lost: The lock was lost, and sh was killed.", ended.Errors, StringComparison.Ordinal);
     }
 

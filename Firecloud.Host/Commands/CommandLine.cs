@@ -1,0 +1,115 @@
+using System.CommandLine;
+using System.CommandLine.Help;
+
+namespace Firecloud.Host.Commands;
+
+/// <summary>Parses the command line so that no key or value is mistaken for syntax.</summary>
+/// <remarks>
+/// System.CommandLine gives a meaning to many ordinary strings: /h, @file, [name], -hello (bundled options), --json:x, and true
+/// or false after a flag. This class separates options from operands by the rules of getopt, and passes all operands after "--".
+/// </remarks>
+internal static class CommandLine
+{
+    private const string EndOfOptions = "--";
+    private const string Remedy = "To pass it as data, put it after --, for example: firecloud put -- KEY -VALUE.";
+
+    // The empty string is data for these arguments and options. For all others it would be a missing name or path.
+    private static readonly string[] MayBeEmpty = ["VALUE", "PREFIX", "COMMAND", "--expected"];
+
+    /// <summary>Parses the arguments of the process.</summary>
+    /// <exception cref="BadInputException">The arguments are invalid.</exception>
+    public static ParseResult Parse(RootCommand root, string[] args)
+    {
+        // The runtime replaces bytes that are not UTF-8 with this character.
+        if (args.FirstOrDefault(a => a.Contains('\uFFFD', StringComparison.Ordinal)) is { } lost)
+        {
+            throw new BadInputException(
+                $"'{lost}' is not UTF-8 text. Give a value's bytes with --stdin, a key's with --key-base64, "
+                    + "and an argument of a locked command in an environment variable."
+            );
+        }
+        var isCompletion = args is [var first, _] && first.StartsWith("[suggest:", StringComparison.Ordinal);
+        var configuration = new ParserConfiguration { ResponseFileTokenReplacer = null, EnablePosixBundling = false };
+        try
+        {
+            var parsed = root.Parse(isCompletion ? args : Normalize(root, args), configuration);
+            return parsed.Errors.Count == 0 ? parsed : throw new BadInputException(string.Join('\n', parsed.Errors));
+        }
+        catch (InvalidOperationException e)
+        {
+            throw new BadInputException(e.Message); // a validator read a value that is missing or has the wrong type
+        }
+    }
+
+    private static string[] Normalize(RootCommand root, string[] args)
+    {
+        Command command = root;
+        var help = root.Options.OfType<HelpOption>().Single();
+        List<string> path = [];
+        List<string> options = [];
+        List<string> operands = [];
+        string? helpName = null;
+        var i = 0;
+        for (; i < args.Length && args[i] != EndOfOptions; i++)
+        {
+            var word = args[i];
+            if (operands.Count == 0 && command.Subcommands.FirstOrDefault(c => c.Name == word) is { } subcommand)
+            {
+                if (options.Count > 0)
+                    throw new BadInputException($"Options must follow the command. Move them after '{word}'.");
+                command = subcommand;
+                path.Add(word);
+            }
+            else if (word is not ['-', not (>= '0' and <= '9'), ..])
+            {
+                operands.Add(word); // includes "-" and negative numbers
+            }
+            else if (HasName(help, word))
+            {
+                helpName = word;
+            }
+            else
+            {
+                options.AddRange(ReadOption(command, args, ref i));
+            }
+        }
+        if (helpName is not null)
+        {
+            return args.Length == path.Count + 1
+                ? [.. path, help.Name]
+                : throw new BadInputException($"'{helpName}' prints help and cannot be combined with other arguments. {Remedy}");
+        }
+        if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
+            throw new BadInputException("The command to run must follow --: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS].");
+        if (i == args.Length - 1)
+            throw new BadInputException("'--' ends the options, but no argument follows it. To pass it as data, write it twice.");
+        operands.AddRange(args.Skip(i + 1));
+        for (var n = 0; n < operands.Count && command.Arguments.Count > 0; n++)
+            CheckNotEmpty(command.Arguments[Math.Min(n, command.Arguments.Count - 1)].Name, operands[n]);
+        return operands.Count == 0 ? [.. path, .. options] : [.. path, .. options, EndOfOptions, .. operands];
+    }
+
+    // Reads "--flag", "--name value" or "--name=value", and leaves the index on the last word that it used.
+    private static string[] ReadOption(Command command, string[] args, ref int index)
+    {
+        var parts = args[index].Split('=', 2);
+        var option =
+            command.Options.FirstOrDefault(o => HasName(o, parts[0]))
+            ?? throw new BadInputException($"'{args[index]}' is not an option of this command. {Remedy}");
+        if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
+            return parts.Length == 1 ? [option.Name] : throw new BadInputException($"{option.Name} takes no value. {Remedy}");
+        if (parts.Length == 1 && ++index == args.Length)
+            throw new BadInputException($"{option.Name} requires a value.");
+        var value = parts.Length == 1 ? args[index] : parts[1];
+        CheckNotEmpty(option.Name, value);
+        return value.Length == 0 ? [option.Name, value] : [$"{option.Name}={value}"];
+    }
+
+    private static bool HasName(Option option, string name) => option.Name == name || option.Aliases.Contains(name);
+
+    private static void CheckNotEmpty(string name, string value)
+    {
+        if (value.Length == 0 && !MayBeEmpty.Contains(name))
+            throw new BadInputException($"{name} is empty. Give it at least one character.");
+    }
+}

@@ -1,0 +1,133 @@
+using System.ComponentModel;
+using System.Globalization;
+using System.Runtime.InteropServices;
+using System.Text;
+
+namespace Firecloud.Host.Jobs;
+
+/// <summary>Starts a program as a shell would, in a new process group and with the state that this process inherited.</summary>
+/// <remarks>
+/// <see cref="System.Diagnostics.Process"/> is unsuitable: it searches the application and working directories before PATH,
+/// cannot create a process group, re-encodes the environment and leaves SIGPIPE ignored.
+/// </remarks>
+internal static class Launcher
+{
+    /// <summary>The prefix of variables in which scripts/firecloud passes values. Programs do not inherit them.</summary>
+    public const string ScriptPrefix = "FIRECLOUD_SCRIPT_";
+
+    /// <summary>The system shell.</summary>
+    public const string Shell = "/bin/sh";
+
+    private const int OpenFiles = 7; // RLIMIT_NOFILE
+    private const int Executable = 1; // X_OK
+    private const short NewGroupAndDefaultSignals = 2 | 4; // POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF
+    private const int OpaqueLength = 64; // 512 bytes hold each of the opaque C structures
+
+    // The runtime ignores SIGPIPE, and glibc's posix_spawn ignores its two internal signals unless they are listed.
+    private static readonly int[] AlwaysDefault = [Libc.SigPipe, 32, 33];
+
+    /// <summary>Resolves a program name through PATH. A name that contains a slash is used as it is.</summary>
+    /// <returns>The first executable match, otherwise the first match, otherwise null.</returns>
+    public static string? Find(string name)
+    {
+        if (name.Contains('/', StringComparison.Ordinal))
+            return name;
+        // Empty entries are skipped: they would mean the working directory, and are nearly always accidental.
+        var matches = (Environment.GetEnvironmentVariable("PATH") ?? "/usr/bin:/bin")
+            .Split(':', StringSplitOptions.RemoveEmptyEntries)
+            .Select(directory => $"{directory}/{name}")
+            .Where(File.Exists)
+            .ToList();
+        return matches.Find(path => Libc.access(Libc.CString(path), Executable) == 0) ?? matches.FirstOrDefault();
+    }
+
+    /// <summary>Starts a program with the caller's environment and returns its process ID, which is also its group ID.</summary>
+    /// <param name="path">The result of <see cref="Find"/>.</param>
+    /// <param name="arguments">The program name and its arguments.</param>
+    /// <param name="variable">One variable to add or replace.</param>
+    /// <param name="defaultSignals">Signals that this process ignores although its caller did not.</param>
+    /// <exception cref="Win32Exception">The program cannot be executed.</exception>
+    public static int Start(string path, string[] arguments, (string Name, string Value) variable, int[] defaultSignals)
+    {
+        // Latin-1 maps bytes to characters one to one, so values that are not UTF-8 survive.
+        var environment = Encoding
+            .Latin1.GetString(File.ReadAllBytes("/proc/self/environ"))
+            .Split('\0', StringSplitOptions.RemoveEmptyEntries)
+            .Where(v => !v.StartsWith(ScriptPrefix, StringComparison.Ordinal))
+            .Where(v => !v.StartsWith($"{variable.Name}=", StringComparison.Ordinal))
+            .Append($"{variable.Name}={variable.Value}")
+            .Select(v => Encoding.Latin1.GetBytes(v + '\0'))
+            .ToArray();
+        try
+        {
+            return Spawn(path, arguments, environment, defaultSignals, input: null);
+        }
+        catch (Win32Exception e) when (e.NativeErrorCode == Libc.NotABinary && !IsBinary(path))
+        {
+            // A shell runs a text file without a #! line as a shell script.
+            return Spawn(Shell, [Shell, "--", path, .. arguments[1..]], environment, defaultSignals, input: null);
+        }
+    }
+
+    /// <summary>Starts a shell script with an empty environment and returns its process ID.</summary>
+    /// <param name="script">The text of the script.</param>
+    /// <param name="input">The file descriptor that becomes its standard input.</param>
+    /// <exception cref="Win32Exception">The system has no shell.</exception>
+    public static int StartScript(string script, int input) => Spawn(Shell, [Shell, "-c", script], [], [], input);
+
+    private static bool IsBinary(string path)
+    {
+        if (Libc.access(Libc.CString(path), 4) != 0) // R_OK
+            return true;
+        using var file = File.OpenRead(path);
+        Span<byte> start = stackalloc byte[128];
+        return start[..file.Read(start)].Contains((byte)0);
+    }
+
+    private static int Spawn(string path, string[] arguments, byte[][] environment, int[] defaultSignals, int? input)
+    {
+        var (actions, attributes, signals) = (new long[OpaqueLength], new long[OpaqueLength], new long[OpaqueLength]);
+        foreach (var signal in AlwaysDefault.Concat(defaultSignals))
+            signals[0] |= 1L << (signal - 1);
+        _ = Libc.posix_spawnattr_init(attributes);
+        _ = Libc.posix_spawnattr_setflags(attributes, NewGroupAndDefaultSignals);
+        _ = Libc.posix_spawnattr_setsigdefault(attributes, signals);
+        _ = Libc.posix_spawn_file_actions_init(actions);
+        if (input is { } descriptor)
+            _ = Libc.posix_spawn_file_actions_adddup2(actions, descriptor, 0);
+        nint[] argv = [.. arguments.Select(Libc.CString).Select(Copy), 0];
+        nint[] envp = [.. environment.Select(Copy), 0];
+
+        // posix_spawn has no attribute for limits, so this process takes the caller's limit for the duration of the call.
+        var limit = new ulong[2];
+        var hasLimit = Libc.prlimit(0, OpenFiles, null, limit) == 0;
+        if (hasLimit && input is null && CallersOpenFileLimit(limit[1]) is { } soft)
+            _ = Libc.prlimit(0, OpenFiles, [soft, limit[1]], null);
+        var error = Libc.posix_spawn(out var id, Libc.CString(path), actions, attributes, argv, envp);
+        if (hasLimit)
+            _ = Libc.prlimit(0, OpenFiles, limit, null);
+
+        _ = Libc.posix_spawn_file_actions_destroy(actions);
+        foreach (var text in argv.Concat(envp))
+            Marshal.FreeHGlobal(text);
+        return error == 0 ? id : throw new Win32Exception(error);
+    }
+
+    // The runtime raises the soft limit to the hard limit before any managed code runs, and discards the old value. The parent
+    // still has that value, unless the limit was changed between fork and exec; a different hard limit proves such a change.
+    private static ulong? CallersOpenFileLimit(ulong hard)
+    {
+        var passed = Environment.GetEnvironmentVariable($"{ScriptPrefix}OPEN_FILES");
+        if (ulong.TryParse(passed, CultureInfo.InvariantCulture, out var soft))
+            return soft;
+        var parent = new ulong[2];
+        return Libc.prlimit(Libc.getppid(), OpenFiles, null, parent) == 0 && parent[1] == hard ? parent[0] : null;
+    }
+
+    private static nint Copy(byte[] bytes)
+    {
+        var copy = Marshal.AllocHGlobal(bytes.Length);
+        Marshal.Copy(bytes, 0, copy, bytes.Length);
+        return copy;
+    }
+}

@@ -1,0 +1,62 @@
+using System.Text.Json.Nodes;
+using Xunit;
+
+namespace Firecloud.Tests.Processes;
+
+/// <summary>Client commands end cleanly, treat data as data, and print output that stored data cannot forge.</summary>
+[Trait("Needs", "nodes")]
+public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
+{
+    [Theory]
+    [InlineData("INT", 130)]
+    [InlineData("HUP", 129)]
+    public async Task Watch_escapes_data_and_ends_silently_on_a_signal(string signal, int code)
+    {
+        Assert.True((await cli.Client.PutAsync("watched\tkey", "a\ndeleted\tother\u001b[2J\\")).IsDone);
+        using var watch = cli.Start("exec $FC watch watched");
+        var line = await watch.ReadAfterAsync("set\t");
+        await watch.SignalAsync(signal);
+        Assert.Equal((code, ""), (await watch.ExitCodeAsync(), await watch.ErrorsAsync()));
+        Assert.Equal(@"watched\tkey" + '\t' + @"a\ndeleted\tother\x1b[2J\\", line);
+    }
+
+    [Fact]
+    public async Task Watch_prints_lossless_JSON_and_ends_when_its_reader_has_gone()
+    {
+        Assert.True((await cli.Client.PutAsync((byte[])[.. "json"u8, 0xFF], "a\nb")).IsDone);
+        var result = await cli.RunAsync("$FC watch json --json | head -n 2; exit ${PIPESTATUS[0]}");
+        Assert.True(result.ExitCode == 6, $"{result}");
+        var lines = result.Output.Split('\n');
+        var set = JsonNode.Parse(lines[0])!;
+        Assert.Equal(("set", "anNvbv8=", "a\nb"), ((string)set["event"]!, (string)set["keyBase64"]!, (string)set["value"]!));
+        Assert.Equal("""{"event":"current"}""", lines[1]);
+    }
+
+    [Fact]
+    public async Task Scan_and_cas_escape_stored_data()
+    {
+        Assert.True((await cli.Client.PutAsync("scan\nkey", new byte[] { 0xFF, (byte)'\n' })).IsDone);
+        var result = await cli.RunAsync("$FC scan scan --values; $FC cas $'scan\\nkey' x --absent; $FC scan scan --values --json");
+        var lines = result.Output.Split('\n');
+        Assert.Equal([@"scan\nkey" + '\t' + @"\xff\n", @"not swapped; there is \xff\n"], lines[..2]);
+        Assert.StartsWith("""{"key":"scan\nkey","valueBase64":"/wo=","version":""", lines[2], StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Put_stores_a_value_that_looks_like_help_or_rejects_it()
+    {
+        var result = await cli.RunAsync("$FC put help /h; $FC put help -h; echo $?");
+        Assert.Equal("done\n2\n", result.Output);
+        Assert.Equal("/h", (await cli.Client.GetAsync("help")).Result!.Text);
+    }
+
+    [Fact]
+    public async Task Put_ends_silently_on_a_signal_while_it_reads_its_input()
+    {
+        using var put = cli.Start("exec $FC put blocked --stdin");
+        await put.TypeAsync(new string('x', 200_000)); // exceeds the pipe's capacity, so the command is reading afterwards
+        await put.SignalAsync("TERM");
+        Assert.Equal((143, ""), (await put.ExitCodeAsync(), await put.ErrorsAsync()));
+        Assert.Null((await cli.Client.GetAsync("blocked")).Result);
+    }
+}
