@@ -13,8 +13,8 @@ internal static class CommandLine
     private const string EndOfOptions = "--";
     private const string Remedy = "To pass it as data, put it after --, for example: firecloud put -- KEY -VALUE.";
 
-    // The empty string is data for these arguments and options. For all others it would be a missing name or path.
-    private static readonly string[] MayBeEmpty = ["VALUE", "PREFIX", "COMMAND", "--expected"];
+    // The empty string is passed on as data for these arguments and options. For all others it is a missing name or path.
+    private static readonly string[] MayBeEmpty = ["KEY", "VALUE", "PREFIX", "COMMAND", "--expected"];
 
     /// <summary>Parses the arguments of the process.</summary>
     /// <exception cref="BadInputException">The arguments are invalid.</exception>

@@ -31,8 +31,8 @@ internal static class LoadCommand
                     var value = new byte[parsed.GetValue(bytes)];
                     var time = TimeSpan.FromSeconds(parsed.GetValue(seconds) / 2.0);
                     var expires = Expiry.After(time + Kept);
-                    var isWell = await MeasureAsync("put", key => client.PutAsync(key, value, expires, null, stop));
-                    isWell &= await MeasureAsync("get", key => client.GetAsync(key, null, stop));
+                    var isWell = await MeasureAsync("put", key => client.PutAsync(key, value, expires));
+                    isWell &= await MeasureAsync("get", key => client.GetAsync(key));
                     return isWell ? ExitCodes.Done : ExitCodes.Refused;
 
                     Task<bool> MeasureAsync<T>(string name, Func<StoreKey, ValueTask<Answer<T>>> run) =>
@@ -53,7 +53,6 @@ internal static class LoadCommand
         await Task.WhenAll(
             Enumerable.Range(0, callers).Select(caller => Task.Run(() => CallAsync(caller), CancellationToken.None))
         );
-        stop.ThrowIfCancellationRequested();
         var took = clock.Elapsed.TotalSeconds;
         Console.WriteLine(
             string.Create(

@@ -56,7 +56,7 @@ public sealed class CommandLineTests
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
     [InlineData("is not an option", "scan", "--value")]
     [InlineData("requires a value", "get", "key", "--node")]
-    [InlineData("KEY is empty", "get", "")]
+    [InlineData("NAME is empty", "lock", "", "--", "true")]
     [InlineData("FILE is empty", "export", "")]
     [InlineData("--secret-file is empty", "get", "key", "--secret-file", "")]
     [InlineData("many", "member", "add", "a:1", "--votes", "many")]
