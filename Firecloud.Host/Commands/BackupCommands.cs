@@ -136,13 +136,9 @@ internal static class BackupCommands
                     try
                     {
                         // A read from the standard input ignores cancellation.
-                        var keys = await FirecloudLines.ImportAsync(
-                            client,
-                            input,
-                            parsed.GetValue(ignoreVersions),
-                            progress,
-                            stop
-                        ).WaitAsync(stop);
+                        var keys = await FirecloudLines
+                            .ImportAsync(client, input, parsed.GetValue(ignoreVersions), progress, stop)
+                            .WaitAsync(stop);
                         return () =>
                             Printer.Answered(parsed.GetValue(json), ExitCodes.Done, $"{keys} lines imported", ("lines", keys));
                     }

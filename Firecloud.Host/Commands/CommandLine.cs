@@ -80,7 +80,9 @@ internal static class CommandLine
                 : throw new BadInputException($"'{helpName}' prints help and cannot be combined with other arguments. {Remedy}");
         }
         if (command.Name == LockCommand.Name && (i == args.Length || operands.Count > 1))
-            throw new BadInputException("The command to run must follow --: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS].");
+            throw new BadInputException(
+                "The command to run must follow --: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
+            );
         if (i == args.Length - 1)
             throw new BadInputException("'--' ends the options, but no argument follows it. To pass it as data, write it twice.");
         operands.AddRange(args.Skip(i + 1));
@@ -93,8 +95,7 @@ internal static class CommandLine
     private static string[] ReadOption(Command command, string[] args, ref int index)
     {
         var parts = args[index].Split('=', 2);
-        var option =
-            command.Options.FirstOrDefault(o => HasName(o, parts[0]))
+        var option = command.Options.FirstOrDefault(o => HasName(o, parts[0]))
             ?? throw new BadInputException($"'{args[index]}' is not an option of this command. {Remedy}");
         if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
             return parts.Length == 1 ? [option.Name] : throw new BadInputException($"{option.Name} takes no value. {Remedy}");

@@ -41,7 +41,11 @@ internal static class LockCommand
             {
                 var words = parsed.GetValue(run)!;
                 if (!OperatingSystem.IsLinux())
-                    return Fail("refused", "The lock command requires Linux. Use the client library instead.", ExitCodes.BadInput);
+                    return Fail(
+                        "refused",
+                        "The lock command requires Linux. Use the client library instead.",
+                        ExitCodes.BadInput
+                    );
                 if (Launcher.Find(words[0]) is not { } path)
                 {
                     var message = $"'{words[0]}' was not found in PATH. For a file in the working directory, write ./{words[0]}.";
@@ -53,13 +57,13 @@ internal static class LockCommand
                     Lease = TimeSpan.FromSeconds(parsed.GetValue(lease)),
                 };
                 return await ClientCommands.RunAsync(parsed, async (client, _) =>
-                    {
-                        var result = await client.LockUnlessCancelledAsync(parsed.GetValue(name)!, options, stop);
-                        await using var held = result.Result;
-                        return held is null
-                            ? Fail("held", "Somebody else has the lock.", ExitCodes.No)
-                            : await RunAsync(path, words, held, TimeSpan.FromSeconds(parsed.GetValue(grace)));
-                    });
+                {
+                    var result = await client.LockUnlessCancelledAsync(parsed.GetValue(name)!, options, stop);
+                    await using var held = result.Result;
+                    return held is null
+                        ? Fail("held", "Somebody else has the lock.", ExitCodes.No)
+                        : await RunAsync(path, words, held, TimeSpan.FromSeconds(parsed.GetValue(grace)));
+                });
             }
         );
         return command;
@@ -88,9 +92,13 @@ internal static class LockCommand
         if (result.WasRevoked)
             return Fail("lost", $"The lock was lost, and {words[0]} was killed.", ExitCodes.Unknown);
         if (result.LeftProcesses)
-            Printer.Error($"{words[0]} left processes running; they were terminated. End the script with 'wait' to let them finish.");
+            Printer.Error(
+                $"{words[0]} left processes running; they were terminated. End the script with 'wait' to let them finish."
+            );
         if (result.ExceededGrace)
-            Printer.Error($"Processes were still running after {grace.TotalSeconds} s and were killed. Use --grace to allow more time.");
+            Printer.Error(
+                $"Processes were still running after {grace.TotalSeconds} s and were killed. Use --grace to allow more time."
+            );
         if (result.TookCtrlC)
             Interruption.ReturnCtrlCToCaller();
         return result.ExitCode;

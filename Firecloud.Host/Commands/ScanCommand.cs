@@ -11,7 +11,10 @@ internal static class ScanCommand
         var prefix = new Argument<string>("PREFIX") { Description = "What the keys begin with.", DefaultValueFactory = _ => "" };
         var values = new Option<bool>("--values") { Description = "Print a tab and the value after each key." };
         var command = ClientCommands.AddOptionsTo(
-            new Command("scan", "Print one line per key, in no particular order. Special characters are printed as backslash escapes.")
+            new Command(
+                "scan",
+                "Print one line per key, in no particular order. Special characters are printed as backslash escapes."
+            )
         );
         command.Arguments.Add(prefix);
         command.Options.Add(values);

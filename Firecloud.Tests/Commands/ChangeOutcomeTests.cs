@@ -91,13 +91,13 @@ public sealed class ChangeOutcomeTests : IDisposable
         Assert.True((await client.PutAsync("key", "value")).IsDone);
         var backup = await FirecloudBackup.BackupAsync(client, work.Path);
         var restore = await Assert.ThrowsAsync<FirecloudException>(() =>
-            FirecloudBackup.RestoreAsync(client, backup.File, force: true, new FailingStep("restore"))
+            FirecloudBackup.RestoreAsync(client, backup.File, force: true, progress: new FailingStep("restore"))
         );
         Assert.True(restore.MayHaveHappened);
 
         using var lines = new MemoryStream("{\"key\":\"k\",\"value\":\"v\"}\n"u8.ToArray());
         var import = await Assert.ThrowsAsync<FirecloudException>(() =>
-            FirecloudLines.ImportAsync(client, lines, new FailingStep("import"))
+            FirecloudLines.ImportAsync(client, lines, progress: new FailingStep("import"))
         );
         Assert.True(import.MayHaveHappened);
     }

@@ -36,7 +36,9 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     public async Task Scan_and_cas_escape_stored_data()
     {
         Assert.True((await cli.Client.PutAsync("scan\nkey", new byte[] { 0xFF, (byte)'\n' })).IsDone);
-        var result = await cli.RunAsync("$FC scan scan --values; $FC cas $'scan\\nkey' x --absent; $FC scan scan --values --json");
+        var result = await cli.RunAsync(
+            "$FC scan scan --values; $FC cas $'scan\\nkey' x --absent; $FC scan scan --values --json"
+        );
         var lines = result.Output.Split('\n');
         Assert.Equal([@"scan\nkey" + '\t' + @"\xff\n", @"not swapped; there is \xff\n"], lines[..2]);
         Assert.StartsWith("""{"key":"scan\nkey","valueBase64":"/wo=","version":""", lines[2], StringComparison.Ordinal);
