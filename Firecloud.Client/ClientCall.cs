@@ -5,7 +5,7 @@ namespace Firecloud.Client;
 
 /// <summary>A request of this client.</summary>
 /// <remarks>
-/// Any thread may complete a call, for example when the client closes. This class alone decides whether a refusal is true: a
+/// Any thread may complete a call, for example when the client closes. This class alone decides whether to report Refused: a
 /// call that is refused before it was sent is never sent, and a write that was sent is refused only if its gateway confirms
 /// that no attempt was applied. Every other refusal of a write becomes Unknown.
 /// </remarks>

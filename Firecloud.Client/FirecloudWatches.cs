@@ -71,7 +71,7 @@ public static class FirecloudWatches
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4); // a node says something within three seconds
 
-    // This token covers no change log, so a caller that stops between Gap and Current receives the gap again when it resumes.
+    // This token has no log positions, so a caller that stops between Gap and Current receives the gap again when it resumes.
     private static readonly string GapToken = WatchTokens.Print(new WatchToken([]));
 
     /// <summary>
@@ -114,7 +114,7 @@ public static class FirecloudWatches
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        // A watch that fails on a stall leaves its last step in flight.
+        // The linked token cancels the step that is still in flight when a stall ends the watch.
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
         {

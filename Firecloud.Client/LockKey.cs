@@ -31,10 +31,10 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
         };
 
     /// <summary>
-    /// Tries once to take the lock. A renewal confirms an attempt whose outcome is unknown or whose response was late, so that a
-    /// returned lock always has enough time left for its next renewal.
+    /// Tries once to take the lock. If the outcome is unknown or the response is late, the method confirms the lock by renewing
+    /// it. A returned lock therefore always has enough time left for its next renewal.
     /// </summary>
-    /// <returns>Done with null if the lock has another holder.</returns>
+    /// <returns>The lock, or a Done result whose value is null if the lock has another holder.</returns>
     public async Task<Answer<FirecloudLock?>> TakeAsync(
         FirecloudClient client,
         TimeSpan? timeout,
@@ -60,7 +60,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                     + $"half of its lease of {Lease.TotalMilliseconds:0} ms. Try again, or use a longer lease."
             );
         }
-        // Without another holder, an earlier attempt may have the lock, or may still take it.
+        // Unless another holder has the lock, an earlier attempt may have taken it or may still take it.
         var hasOtherHolder = result.Value is { } value && !value.AsSpan().SequenceEqual(holder);
         return _isDoubtful && result.Kind == ResultKind.Done && !hasOtherHolder
             ? Unconfirmed("it is not confirmed")

@@ -101,7 +101,7 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         };
         if (headerSize == 1 || !IsOver(entry.Value.Span[1..]))
             return entry.Value[headerSize..];
-        // Each read renews the record, so it would stay for as long as it is polled. If this delete fails, the next read retries.
+        // The expired record is deleted, because reads would keep renewing it. If the delete fails, the next read retries it.
         _ = await client.CompareAndSetAsync(prefix + key, entry.Version, null, cancellationToken: token).ConfigureAwait(false);
         return null;
     }

@@ -12,7 +12,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
 {
     public IConfigurationProvider Build(IConfigurationBuilder builder) => new Provider(options, prefix, patience);
 
-    /// <summary>Returns an error message for each Firecloud source of a configuration that does not reload now.</summary>
+    /// <summary>Returns an error message for each Firecloud configuration source that currently cannot reload.</summary>
     public static IEnumerable<string> ErrorsOf(IConfiguration? configuration) =>
         ((configuration as IConfigurationRoot)?.Providers ?? []).SelectMany(provider =>
             provider switch
@@ -36,7 +36,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
         {
             if (_client is null)
             {
-                // Invalid options throw here, so that the application does not run without its settings unnoticed.
+                // Invalid options throw here, so that the application does not silently run without its settings.
                 var (client, stop) = (options.Connect(null), _ends.Token);
                 _client = client;
                 _ = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);

@@ -35,7 +35,8 @@ catch (BadInputException e)
     return ExitCodes.BadInput;
 }
 
-// The library's exception handler returns 1, which means "no" here. Its signal handler would end the process after 2 s.
+// The library's exception handler returns 1, which means a negative result here.
+// Its signal handler would end the process after 2 s.
 var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null };
 var isNode = parsed.CommandResult.Command == root;
 

@@ -295,8 +295,9 @@ internal class Rules
     public virtual bool MayGoOn(Votes votes, uint followed) => IsQuorum(votes, followed);
 
     /// <summary>
-    /// A member that has lost log entries since the watchers started does not count until the next gap (coveredhole). Following
-    /// the other members is no substitute, because each of them can accept the same write later, during a hole of its own.
+    /// A member with a hole (log entries lost since the watchers started) does not count towards the watch quorum until the next
+    /// gap (coveredhole). Following the other members is no substitute, because each of them can accept the same write later,
+    /// during a hole of its own.
     /// </summary>
     /// <param name="isHarmless">All lost entries are older than the start of every watcher.</param>
     /// <param name="votes">The votes of the members.</param>

@@ -30,7 +30,7 @@ public sealed class NullableMemoryTests
     }
 
     [Fact]
-    public void Scan_finds_each_form_of_the_conversion()
+    public void Assembly_scan_finds_each_form_of_null_to_memory_conversion()
     {
         var found = Conversions(typeof(Examples).Assembly.Location, type => type.Name == nameof(Examples));
         Assert.Equal(

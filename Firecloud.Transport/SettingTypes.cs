@@ -35,7 +35,7 @@ internal static class SettingTypes
             Check(root, reference.Root, path);
     }
 
-    /// <summary>Returns the value at a path without quoted segments, or null if the configuration does not contain it.</summary>
+    /// <summary>Returns the value at a path, or null if there is none. The path must not contain quoted segments.</summary>
     public static HoconValue? Find(Config config, string path) =>
         path.Split('.').Aggregate((HoconValue?)config.Root, (value, key) => value?.GetObject()?.GetKey(key));
 

@@ -131,7 +131,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         }
     }
 
-    // A remote message without a sender appears to come from the local dead letters.
+    // Dead letters do not count as a local sender, because a remote message without a sender appears to come from them.
     private bool MayAdminister(IActorRef sender)
     {
         if (sender.Path.Address == Self.Path.Address && !sender.Equals(Context.System.DeadLetters))

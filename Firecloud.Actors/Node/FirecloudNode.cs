@@ -84,7 +84,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var provider = ConfigurationFactory.ParseString(
             $"akka.actor.provider = {(settings.JoinsCluster ? "cluster" : "remote")}"
         );
-        // An explicit list of users requires a login even when it is empty, so that removing the last user opens nothing.
+        // An explicit user list requires a login even when it is empty, so that removing the last user grants no access.
         if (SettingTypes.Find(user, "firecloud.resp.users") is not null)
             user = user.WithFallback(ConfigurationFactory.ParseString("firecloud.anonymous-access = none"));
         var config = user.WithFallback(address)
@@ -152,7 +152,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         return isPage ? (ScanAnswer)message : null;
     }
 
-    /// <summary>Runs the checks that a start applies to the data directory, without changing it.</summary>
+    /// <summary>Runs the startup checks on the data directory without changing it.</summary>
     /// <exception cref="StoreRefusedException">A start would fail.</exception>
     /// <exception cref="DamagedStoreException">A start would move the store aside.</exception>
     internal static void InspectStore(NodeSettings settings)

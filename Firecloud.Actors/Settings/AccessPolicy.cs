@@ -71,7 +71,7 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
 /// <summary>Decides what clients may do. The RESP, HTTP, kv739 and UDP listeners all call <see cref="Authorize"/>.</summary>
 internal sealed class AccessPolicy
 {
-    /// <summary>Tells an unauthenticated client how to obtain a credential, and how an operator can opt out.</summary>
+    /// <summary>The error text that explains how to obtain a credential and how to allow anonymous access.</summary>
     public const string Remedy =
         "Log in as a user from firecloud.resp.users (firecloud init creates the user admin and writes the file admin-password). "
         + "To add a user, run firecloud hash-password and add \"NAME HASH read|write|admin\" to that list. "

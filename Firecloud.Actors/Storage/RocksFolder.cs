@@ -72,7 +72,7 @@ internal sealed class RocksFolder : IDisposable
         return folder;
     }
 
-    /// <summary>Runs the checks of opening a store without writing to its directory.</summary>
+    /// <summary>Checks whether a store can be opened, without writing to its directory.</summary>
     /// <returns>The stored membership and the store's identity; null if a start would begin with an empty store.</returns>
     /// <exception cref="StoreRefusedException">A start would fail.</exception>
     /// <exception cref="DamagedStoreException">A start would move the store aside.</exception>
@@ -94,7 +94,7 @@ internal sealed class RocksFolder : IDisposable
 
     public RocksHeader Header { get; }
 
-    public DiskSpace Space { get; } = null!; // Inspect opens read-only and never uses it.
+    public DiskSpace Space { get; } = null!; // Inspect opens the store read-only and never uses this property.
 
     public LeafJournal Leaves { get; }
 

@@ -17,7 +17,7 @@ internal static class BackupFormat
     /// <summary>The format that is written, and the newest that is read.</summary>
     public const uint Format = 2;
 
-    /// <summary>The oldest format that is read. Format 1 has no leases and is otherwise identical to format 2.</summary>
+    /// <summary>The oldest readable format. Format 1 has no leases and is otherwise identical to format 2.</summary>
     public const uint MinFormat = 1;
 
     /// <summary>Magic and format.</summary>

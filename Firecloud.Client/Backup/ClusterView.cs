@@ -10,7 +10,7 @@ namespace Firecloud.Client.Backup;
 internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits)
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200); // for the other nodes, after the first response
+    private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200); // extra wait after the first response
 
     /// <summary>Queries all known nodes and returns the newest view, because a partitioned member may hold a stale one.</summary>
     /// <exception cref="FirecloudException">No node responded.</exception>

@@ -88,8 +88,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
         }
     }
 
-    // A write gets a version above its floor (protocol.md section 6, rule 2). When one write with a floor in the new epoch is
-    // done, a quorum has adopted that epoch, and no shard can choose a version of an earlier one.
+    // A write gets a version above its floor (protocol.md section 6, rule 2). Once a write with a floor in the new epoch has
+    // completed, a quorum has adopted that epoch, and no shard can choose a version of an earlier epoch.
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {
         var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);

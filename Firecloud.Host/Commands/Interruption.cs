@@ -63,7 +63,9 @@ internal static class Interruption
         }
     }
 
-    /// <summary>Sends SIGINT to this process group at exit, because a child had the terminal and received Ctrl-C alone.</summary>
+    /// <summary>
+    /// Sends SIGINT to this process group at exit, because only the child that had the terminal received Ctrl-C.
+    /// </summary>
     public static void ReturnCtrlCToCaller() => _callerMissedCtrlC = true;
 
     private static void OnSignal(int signal)

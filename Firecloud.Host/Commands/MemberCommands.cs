@@ -186,7 +186,8 @@ internal static class MemberCommands
         }
         catch (IOException)
         {
-            // Exit code 6 promises a completed change, so the command must keep waiting. Printing the result fails again.
+            // Exit code 6 (output failed) implies that the change completed, so the command keeps waiting. The same error occurs
+            // again when the result is printed.
         }
     }
 

@@ -52,7 +52,7 @@ internal static class NodeOptions
         }
     }
 
-    /// <summary>Reads the settings from the command line, the environment and a file, the strongest first.</summary>
+    /// <summary>Reads the settings from the command line, the environment and a file, highest precedence first.</summary>
     /// <exception cref="ConfigurationException">A source cannot be read.</exception>
     public static IReadOnlyList<SettingsLayer> Read(ParseResult parsed, string? file, string[] original)
     {

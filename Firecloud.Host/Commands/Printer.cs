@@ -90,7 +90,7 @@ internal static class Printer
             ? Failure("unknown", e.Message, json, ExitCodes.Unknown)
             : Failure("refused", e.Message, json, ExitCodes.Refused);
 
-    /// <summary>Prints one line of scan or watch as escaped fields or as JSON. Null parts are omitted.</summary>
+    /// <summary>Prints one line of scan or watch output as escaped fields or as JSON. Null arguments are omitted.</summary>
     public static void Row(bool json, string? eventName, byte[]? key, Entry? entry)
     {
         if (!json)

@@ -69,7 +69,7 @@ internal static class StatusCommand
         while (!stop.IsCancellationRequested)
         {
             var survey = await SurveyAsync(client, seeds, time);
-            // The learned members keep the view complete when the named nodes fail.
+            // The next survey also starts from the discovered members, so that it still works when the named nodes fail.
             if (survey.Members.Count > 0)
                 seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
             AnsiConsole.Clear(); // nothing where the output is no terminal

@@ -11,8 +11,8 @@ using Microsoft.AspNetCore.Server.Kestrel.Transport.Sockets;
 namespace Firecloud.Host.Doctor;
 
 /// <summary>
-/// Runs the steps of a start that can fail, by calling the code that the start calls. The checks contact no member, serve no
-/// client and leave the data directory unchanged. A new step of <see cref="NodeService"/> that can fail belongs here too.
+/// Runs the startup steps that can fail, using the same code as a real start. The checks contact no member, serve no client and
+/// leave the data directory unchanged. Add a check here for each new step of <see cref="NodeService"/> that can fail.
 /// </summary>
 internal static class StartupChecks
 {

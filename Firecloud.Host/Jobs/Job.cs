@@ -3,7 +3,7 @@ using System.ComponentModel;
 
 namespace Firecloud.Host.Jobs;
 
-/// <summary>The way in which a job ended.</summary>
+/// <summary>Describes how a job ended.</summary>
 /// <param name="ExitCode">The command's exit code, or 128 + n if signal n ended it.</param>
 /// <param name="WasRevoked">The job lost its permission to run before all of its processes had ended.</param>
 /// <param name="LeftProcesses">The command exited while other processes of the job were running, and they were terminated.</param>
@@ -53,10 +53,10 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public JobResult Run(string path, string[] arguments, (string Name, string Value) variable)
     {
-        // Otherwise the kernel (if the caller ignores SIGCHLD) or the runtime (as process 1) would reap the command first.
+        // SIGCHLD is reset so that neither the kernel (if the caller ignores it) nor the runtime (as PID 1) reaps the command.
         _ = Libc.signal(Libc.SigChld, Libc.SigDefault);
         _ = Libc.prctl(SetChildSubreaper, 1, 0, 0, 0);
-        // A stopped supervisor could neither keep the permission alive nor kill the job.
+        // Stop signals are ignored, because a stopped supervisor could neither renew the lock nor kill the job.
         int[] restore = [.. StopSignals.Where(s => Libc.signal(s, Libc.SigIgnore) != Libc.SigIgnore)];
         using var watchdog = Watchdog.TryStart();
         // Children that exist already are not part of the job: the watchdog, or the reader of a redirection such as > >(tee log).
@@ -69,7 +69,7 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
         watchdog?.Arm(_leader);
         var result = Supervise();
         watchdog?.Disarm();
-        // If a live group has the terminal, the shell has taken it back in the meantime.
+        // Reclaim the terminal only from a group that has ended. A live foreground group means that the shell has reclaimed it.
         if (_hadTerminal && Terminal.ForegroundGroup is > 0 and var group && !Libc.GroupExists(group))
             Terminal.ForegroundGroup = Libc.getpgrp();
         return result;

@@ -44,7 +44,7 @@ internal sealed class WatchPath
             OnlyChanges = query.ContainsKey("changes"),
             ResumeAfter = token.Length > 0 ? token : null,
             OnStall = WatchOptions.FailOnStall,
-            // The comment lets the client distinguish an idle stream from a dead connection.
+            // A server-sent event comment lets the client distinguish an idle stream from a dead connection.
             OnProgress = () =>
                 Environment.TickCount64 < keepAliveAtMs ? Task.CompletedTask : SendAsync([.. ": keep-alive\n\n"u8]),
         };

@@ -10,8 +10,8 @@ namespace Firecloud.Protocol;
 internal readonly record struct PlannedChange(ConfigurationRecord? Record, string Told)
 {
     /// <summary>Builds the reply to the operator.</summary>
-    /// <param name="isDryRun">True if the record was only planned.</param>
-    /// <param name="isCommitted">Whether the record was committed; null if the outcome is unknown.</param>
+    /// <param name="isDryRun">True if the change was only planned and not proposed.</param>
+    /// <param name="isCommitted">Whether the change was committed; null if the outcome is unknown.</param>
     public AdminReply ToReply(bool isDryRun, bool? isCommitted) =>
         (Record, isCommitted) switch
         {

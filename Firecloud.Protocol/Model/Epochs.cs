@@ -8,10 +8,12 @@ internal static class Epochs
     /// <summary>The jump of a forced recovery. Lost members cannot plausibly be this many epochs ahead.</summary>
     public const uint ForcedRecoveryJump = 1 << 10;
 
-    /// <summary>The min jump of a restore. It covers 255 forced recoveries plus 1,023 steps of membership changes.</summary>
+    /// <summary>The minimum jump of a restore. It covers 255 forced recoveries plus 1,023 membership change steps.</summary>
     public const uint RestoreJump = 256 * ForcedRecoveryJump;
 
-    /// <summary>The max epoch that a restore selects. The rest remains for membership changes and forced recoveries.</summary>
+    /// <summary>
+    /// The maximum epoch of a restore. Higher epochs are reserved for membership changes and forced recoveries.
+    /// </summary>
     public const uint MaxRestored = int.MaxValue;
 
     private const long ClockOriginMs = 1_735_689_600_000; // 2025-01-01 00:00 UTC

@@ -288,7 +288,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         if (record.Modified.Ballot == Ballot)
             return context.Leases.After(record.Modified.Sequence, context.NowMs);
-        // A member of the quorum that promised this ballot accepted a decided record before it promised.
+        // A decided record predates the promises for this ballot, because one of the promising members had already accepted it.
         if (record.Version.Ballot != Ballot)
             return isDecided ? _confirmedMs!.Value : context.NowMs;
         // This owner rewrote the value of an earlier owner and then evicted it. The time of the rewrite alone would be a safe

@@ -6,9 +6,11 @@
 namespace Firecloud.Protocol;
 
 /// <summary>The bounds of a <see cref="ChangeLog"/>.</summary>
-/// <param name="MaxEntries">The number of entries kept while a node follows the log. The default is seconds of full load.</param>
+/// <param name="MaxEntries">
+/// The number of entries kept while a node follows the log. The default holds seconds of writes at full load.
+/// </param>
 /// <param name="MaxPageBytes">The approximate size of one response. A response holds at least one entry.</param>
-/// <param name="LookBack">The number of entries kept while no node follows the log, and sent to a node that starts to.</param>
+/// <param name="LookBack">The number of entries kept while no node follows the log, and sent to a new follower.</param>
 internal sealed record ChangeLogLimits(
     int MaxEntries = 64 * 1024,
     int MaxPageBytes = 32 * 1024,

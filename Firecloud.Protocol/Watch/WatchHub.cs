@@ -45,7 +45,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const int WatchersPerMs = 20; // more of them wait longer
     private const long AnswerMs = 200; // that members in reach have, before somebody begins without them
     private const long SettleMs = 1000;
-    private const long PollAbsentMs = 5000; // after the latest log entry of a key that has no record
+    private const long PollAbsentMs = 5000; // how long a key without a record is polled after its latest log entry
     private const int MostTold = 64 * 1024;
     private const int MostMissed = 1 << 20; // bytes of keys in one answer
 
@@ -168,7 +168,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         BeginAnew(nowMs);
     }
 
-    // The first page of a log can arrive after watchers have started. The member counts if the page reaches back to their start.
+    // A log's first page can arrive after watchers have started. The member counts towards the watch quorum if the page reaches
+    // back to their start.
     private bool CoversWatch(ChangesAnswer page, long nowMs) =>
         (page.After == 0 && nowMs - page.AgeMs <= _beganMs)
         || _firstToken?.Places.Contains(new LogPlace(page.From, page.Log, page.After)) == true;
@@ -292,7 +293,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private void Consider(ChangeFeed feed, long place, in Change change)
     {
-        // The counting members log every change. A restarted member would add the old changes that it copies by anti-entropy.
+        // Only members that count towards the watch quorum are considered, because they log every change. A restarted member
+        // would add the old changes that it copies by anti-entropy.
         if (!feed.Counts || ReservedKeys.Contains(change.Key) || !_channels.Has(change.Key))
             return;
         if (_told.TryGetValue(change.Key, out var told) && _rules.ReportedUpTo(told.Chosen, told.Abandoned) >= change.Version)

@@ -44,7 +44,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task TryLock_returns_null_when_a_late_grant_has_passed_to_another_holder()
+    public async Task TryLock_returns_null_when_the_grant_arrives_late_and_another_holder_has_the_lock()
     {
         var locking = _node.Client.TryLockAsync("k", Once);
         await _node.RespondAsync(Applied(), 11);

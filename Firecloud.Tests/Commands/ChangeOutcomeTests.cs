@@ -19,7 +19,7 @@ public sealed class ChangeOutcomeTests : IDisposable
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
 
-    /// <summary>A removed node sets the exit code of its process, which is the test process here.</summary>
+    /// <summary>Resets the exit code, which a removed node sets on the test process.</summary>
     public void Dispose() => Environment.ExitCode = 0;
 
     [Fact]

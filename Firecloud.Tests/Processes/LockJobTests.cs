@@ -57,7 +57,8 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     [Fact]
     public async Task Lock_command_dies_when_firecloud_is_killed()
     {
-        // The watchdog is armed just after the command starts; the terminal-stop round trip proves that supervision has begun.
+        // The watchdog is armed just after the command starts. The command stops itself, and only the supervisor resumes it, so
+        // its output proves that supervision has begun.
         using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 40 & echo pid $!; wait'");
         var step = await job.ReadAfterAsync("pid ");
         await job.SignalAsync("KILL");

@@ -30,7 +30,7 @@ internal sealed class HubBench
         }
     }
 
-    /// <summary>A first watcher, once all members have answered.</summary>
+    /// <summary>Starts the first watcher after all members have responded.</summary>
     public WatchAnswer Begin()
     {
         Assert.Null(Ask(new WatchQuestion([], 0, 0, null)));

@@ -12,7 +12,7 @@ public sealed class WatchCompletenessTests
 
     private readonly HubBench _bench = new(Rules.Protocol);
 
-    // Complete responses prove nothing either: each member may accept the same write during its own hole.
+    // A gap is required even if the responses are complete, because each member may accept the same write during its own hole.
     [Theory]
     [InlineData(false, 5)]
     [InlineData(true, 5)]

@@ -19,7 +19,7 @@ public sealed class NotificationLossTests
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(25);
 
     [Fact]
-    public async Task Channels_at_a_partitioned_node_deliver_signal_a_gap_or_close()
+    public async Task Channels_at_a_partitioned_node_deliver_the_change_or_signal_a_gap_or_close()
     {
         await using var cluster = await RespCluster.StartAsync("", Http, [1, 1, 1]);
         await using var web = await WebServer.StartAsync(cluster.Nodes.System(1), cluster.Nodes.Node(1));
@@ -151,7 +151,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task HTTP_watch_that_resumes_at_a_gap_repeats_it_and_one_without_changes_responds()
+    public async Task HTTP_watch_repeats_a_gap_on_resume_and_sends_a_keep_alive_when_idle()
     {
         await using var cluster = await TestCluster.StartAsync([1], Http);
         await using var web = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));

@@ -116,7 +116,7 @@ public sealed class AuthorizationMatrixTests
         Assert.True(failures.Count == 0, string.Join('\n', failures));
     }
 
-    // The transport normally drops these messages. The wider client-paths show that the node checks them too.
+    // The transport normally drops these messages. The test widens client-paths to show that the node checks them too.
     [Fact]
     public async Task Udp_admin_commands_require_the_members_secret_whatever_anonymous_access_allows()
     {

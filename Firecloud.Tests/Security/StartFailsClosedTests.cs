@@ -21,7 +21,7 @@ public sealed class StartFailsClosedTests : IDisposable
     [InlineData("firecloud.resp.users = \"app HASH write\"", null, "firecloud.resp.users = ***: expected a list")]
     [InlineData("", "FIRECLOUD_SECRET_FILE", "FIRECLOUD_SECRET_FILE is empty")]
     [InlineData("", null, "can't be read", "--secret-file", "")]
-    public async Task Node_exits_with_code_2(string setting, string? emptyVariable, string expected, params string[] options)
+    public async Task Node_fails_on_bad_settings(string setting, string? emptyVariable, string expected, params string[] options)
     {
         await File.WriteAllTextAsync(
             _file,

@@ -10,7 +10,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Settings;
 
-/// <summary>Gives every setting in the reference configurations values of the wrong type.</summary>
+/// <summary>Assigns values of the wrong type to every setting in the reference configurations.</summary>
 public sealed partial class SettingTypesTests : IDisposable
 {
     private const string Udp = UdpSettings.Section;

@@ -65,7 +65,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         }
     }
 
-    /// <summary>Returns whether tracking can be enabled in a mode. The mode cannot change while tracking is on.</summary>
+    /// <summary>Returns true if tracking can be enabled in the given mode. The mode cannot change while tracking is on.</summary>
     public bool CanCache(bool isBroadcast) => isBroadcast ? !_cachesWhatItReads : _cached is null;
 
     /// <summary>Enables tracking, or adds prefixes to it.</summary>

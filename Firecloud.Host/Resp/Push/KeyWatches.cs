@@ -37,7 +37,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
-    private readonly Dictionary<IKeyFollower, Dictionary<string, Requester>> _taken = []; // each prefix with the user charged
+    private readonly Dictionary<IKeyFollower, Dictionary<string, Requester>> _taken = []; // whose quota each prefix uses
     private readonly UserPrefixes _shares = new(MostPrefixes);
     private readonly CancellationTokenSource _stopping = new();
 
@@ -149,7 +149,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
                 {
                     await foreach (var told in client().WatchAsync(prefix, Options, stop))
                     {
-                        // Keys that were read since the failure were not watched.
+                        // Report a second gap, because followers may have cached keys while the watch was down.
                         if (hasFailed)
                             Tell(prefix, Gap);
                         hasFailed = false;
