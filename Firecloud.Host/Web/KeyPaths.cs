@@ -228,12 +228,17 @@ internal sealed class KeyPaths
             _ => throw new InvalidOperationException("It was done."),
         };
 
+    /// <summary>Returns the path as the client sent it, or null if it does not name a key.</summary>
+    public static string? RawPathOf(HttpContext context) =>
+        context.Features.Get<IHttpRequestFeature>()!.RawTarget.Split('?')[0] is var path
+        && path.StartsWith(Root, StringComparison.Ordinal)
+            ? path
+            : null;
+
     // From the bytes that were sent: what routing makes of a path loses some.
     private static byte[]? KeyOf(HttpContext context)
     {
-        var target = context.Features.Get<IHttpRequestFeature>()!.RawTarget;
-        var path = target.Split('?')[0];
-        if (!path.StartsWith(Root, StringComparison.Ordinal))
+        if (RawPathOf(context) is not { } path)
             return null;
         var text = path[Root.Length..];
         var encoded = Encoding.ASCII.GetBytes(text.Replace("+", "%2B", StringComparison.Ordinal)); // which would be a space

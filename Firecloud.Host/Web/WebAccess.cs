@@ -67,6 +67,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             return;
         context.Items[typeof(Principal)] = user;
         var required = RequiredLevel(request.Path, changes);
+        var status = StatusCodes.Status504GatewayTimeout; // The outcome is unknown if the handler throws.
         try
         {
             await (
@@ -81,18 +82,26 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
                     ),
                 }
             );
+            status = context.Response.StatusCode;
+        }
+        catch (BadHttpRequestException e)
+        {
+            status = e.StatusCode;
+            throw;
         }
         finally
         {
             // Clients without any rights must not be able to fill the log.
             if (changes && user.Level > AccessLevel.None)
             {
+                // Request.Path has no dot segments, but a key keeps them.
+                var keyPath = required == AccessLevel.Write ? KeyPaths.RawPathOf(context) : null;
                 audit.Note(
                     user,
                     context.Connection.RemoteIpAddress,
-                    $"{request.Method} {request.Path}",
+                    $"{request.Method} {keyPath ?? request.Path.ToString()}",
                     isAdmin: required == AccessLevel.Admin,
-                    context.Response.StatusCode
+                    status
                 );
             }
         }

@@ -20,6 +20,13 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log)
     /// <param name="error">The first error of its answer; null: none.</param>
     public void Note(CommandCall call, string? error)
     {
+        // If EXEC has no results for its commands, they share its outcome. A null reply means that the watched key changed.
+        if (call.Session.Executing is { } commands)
+        {
+            call.Session.Executing = null;
+            foreach (var command in commands)
+                Note(command, error ?? "EXECABORT");
+        }
         if (kind == AuditKind.Off)
             return;
         if (!call.IsAdmin && !(kind == AuditKind.Writes && call.Spec.Flags.HasFlag(CommandFlags.Write)))

@@ -41,7 +41,7 @@ internal sealed class QueuedCommands
         if (error is not null)
         {
             Refuse(call);
-            return (call with { Spec = Queued }, writer => writer.Error(error));
+            return (call, writer => writer.Error(error));
         }
         if (!IsRefused)
         {
@@ -206,7 +206,7 @@ internal static class TransactionCommands
         var (transaction, watched) = (session.Transaction, session.Watched);
         if (transaction is null)
             return Fail("ERR EXEC without MULTI");
-        (session.Transaction, session.Watched) = (null, null);
+        (session.Transaction, session.Watched, session.Executing) = (null, null, transaction.Calls);
         if (transaction.IsRefused)
             return Fail("EXECABORT Transaction discarded because of previous errors.");
         if (watched is { Version: null })
@@ -219,7 +219,7 @@ internal static class TransactionCommands
         if (key is { } one && watched is not null && one != watched.Key)
             return Fail("EXECABORT Transaction discarded: it is about another key than WATCH was.");
         var instead = key is { } its ? await RunAsync(call, its, requests, watched?.Version) : null;
-        return instead ?? (writer => Write(writer, answers));
+        return instead ?? (writer => Write(writer, session, answers));
     }
 
     /// <summary>Runs the operations, and settles their requests.</summary>
@@ -262,8 +262,9 @@ internal static class TransactionCommands
         }
     }
 
-    private static void Write(RespWriter writer, List<(CommandCall Call, Answer Answer)> answers)
+    private static void Write(RespWriter writer, RespSession session, List<(CommandCall Call, Answer Answer)> answers)
     {
+        session.Executing = null;
         writer.Array(answers.Count);
         foreach (var (call, answer) in answers)
         {

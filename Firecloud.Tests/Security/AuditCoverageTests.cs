@@ -1,0 +1,88 @@
+using System.Net;
+using System.Text.RegularExpressions;
+using Akka.Actor;
+using Akka.Event;
+using Firecloud.Host.Resp;
+using Firecloud.Host.Web;
+using Firecloud.Tests.Cluster;
+using Firecloud.Tests.Resp;
+using Xunit;
+
+namespace Firecloud.Tests.Security;
+
+/// <summary>Checks that transactions and unusual HTTP requests cannot bypass or mislead the audit log.</summary>
+[Trait("Needs", "nodes")]
+public sealed partial class AuditCoverageTests
+{
+    private const string Settings = """
+        akka { loglevel = INFO, stdout-loglevel = OFF, loggers = [] }
+        firecloud { cluster = off, anonymous-access = write, http.listen = "127.0.0.1:0", limits.value = 1 KiB }
+        firecloud.resp { listen = "127.0.0.1:0", audit = writes }
+        """;
+
+    [Fact]
+    public async Task Audit_contains_each_command_of_a_transaction_once_with_its_outcome()
+    {
+        await using var cluster = await TestCluster.StartAsync([1], Settings);
+        await using var resp = await RespServer.StartAsync(cluster.System(0), cluster.Node(0));
+        using var inbox = Subscribe(cluster);
+        await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
+        (string Commands, string[] Expected)[] cases =
+        [
+            ("MULTI;SET a 1;INCR a;EXEC", ["ran SET a", "ran INCR a"]),
+            ("MULTI;FLUSHALL;EXEC", ["was refused FLUSHALL"]),
+            ("WATCH b;SET b 1;MULTI;DEL b;EXEC", ["ran SET b", "was refused DEL b"]),
+            ("WATCH b;MULTI;DEL c;EXEC", ["was refused DEL c"]),
+            ("MULTI;DEL d;DISCARD;SET e 1", ["ran SET e"]),
+        ];
+        foreach (var (commands, expected) in cases)
+        {
+            foreach (var command in commands.Split(';'))
+                await client.AskAsync(command.Split(' '));
+            Assert.Equal(expected, expected.Select(_ => NextEntry(inbox)).ToArray());
+        }
+    }
+
+    [Fact]
+    public async Task Audit_contains_the_actual_key_and_outcome_of_an_HTTP_write()
+    {
+        await using var cluster = await TestCluster.StartAsync([1], Settings);
+        await using var web = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        using var inbox = Subscribe(cluster);
+        using var http = new HttpClient();
+        http.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+        var verbatim = new UriCreationOptions { DangerousDisablePathAndQueryCanonicalization = true };
+        (string Path, int Bytes, HttpStatusCode Status, string Outcome)[] cases =
+        [
+            ("/api/v1/keys/private/../public", 1, HttpStatusCode.OK, "ran"),
+            ("/api/v1/keys/large", 10_001, HttpStatusCode.RequestEntityTooLarge, "was refused"),
+        ];
+        foreach (var (path, bytes, status, outcome) in cases)
+        {
+            using var value = new ByteArrayContent(new byte[bytes]);
+            using var response = await http.PutAsync(new Uri($"http://{web.Address}{path}", verbatim), value);
+            Assert.Equal(status, response.StatusCode);
+            Assert.Equal($"{outcome} PUT {path}", NextEntry(inbox));
+        }
+    }
+
+    private static Inbox Subscribe(TestCluster cluster)
+    {
+        var inbox = Inbox.Create(cluster.System(0));
+        cluster.System(0).EventStream.Subscribe(inbox.Receiver, typeof(Info));
+        return inbox;
+    }
+
+    private static string NextEntry(Inbox inbox)
+    {
+        while (true)
+        {
+            var line = Assert.IsType<Info>(inbox.Receive(TimeSpan.FromSeconds(10)));
+            if (Entry().Match($"{line.Message}") is { Success: true } match)
+                return match.Groups[1].Value;
+        }
+    }
+
+    [GeneratedRegex(@"Audit: default at \S+ (.*)")]
+    private static partial Regex Entry();
+}
