@@ -3,6 +3,7 @@ using Akka.Configuration;
 using Akka.Hosting;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
+using Firecloud.Transport;
 
 namespace Firecloud.Hosting;
 
@@ -34,15 +35,43 @@ public static class FirecloudHosting
     /// Runs a node in this system. The system then speaks over UDP, with its own cluster too, and has one name on all nodes.
     /// </summary>
     /// <param name="builder">The system's.</param>
-    /// <param name="settings">The section <c>firecloud</c> as HOCON; docs/reference.md has every setting.</param>
+    /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference.md.</param>
     /// <exception cref="ConfigurationException">A setting can't work.</exception>
-    public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings) =>
-        builder
-            .AddHocon(FirecloudNode.SystemConfig(ConfigurationFactory.ParseString(settings)), HoconAddMode.Prepend)
+    public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)
+    {
+        HoconText.Check(nameof(settings), settings);
+        var config = ConfigurationFactory.ParseString(settings);
+        HoconText.CheckSubstitutions(nameof(settings), config);
+        return builder
+            .AddHocon(FirecloudNode.SystemConfig(config), HoconAddMode.Prepend)
             .AddHocon(FirecloudLeaseOption.Default, HoconAddMode.Append)
-            .AddStartup((system, _) => FirecloudNode.Start(system));
+            .AddStartup(
+                (system, _) =>
+                {
+                    RejectHiddenSecrets(system.Settings.Config);
+                    FirecloudNode.Start(system);
+                }
+            );
+    }
 
     /// <summary>The client of this system; it ends with the system.</summary>
     /// <exception cref="ConfigurationException">Nobody said where the nodes are.</exception>
     public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Of(system).Client;
+
+    // The node's configuration contains the default (no secrets), which takes precedence over the application's other HOCON.
+    private static void RejectHiddenSecrets(Config config)
+    {
+        const string Path = $"{UdpSettings.Section}.secrets";
+        if (SettingTypes.Strings(config, Path).Count > 0)
+            return;
+        for (var layer = config.Fallback; layer is not null; layer = layer.Fallback)
+        {
+            if (SettingTypes.Find(layer, Path) is { } value && (value.IsString() || SettingTypes.Items(value).Count > 0))
+            {
+                throw new ConfigurationException(
+                    $"{Path} is set outside {nameof(WithFirecloudNode)} and would be ignored. Move it into the node's settings."
+                );
+            }
+        }
+    }
 }

@@ -85,8 +85,9 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             $"akka.actor.provider = {(settings.JoinsCluster ? "cluster" : "remote")}"
         );
         // An explicit list of users requires a login even when it is empty, so that removing the last user opens nothing.
-        if (SettingTypes.Find(user, "firecloud.resp.users") is not null)
-            user = user.WithFallback(ConfigurationFactory.ParseString("firecloud.anonymous-access = none"));
+        var isAuto = SettingTypes.Find(user, "firecloud.anonymous-access")?.GetString() is null or "auto";
+        if (isAuto && SettingTypes.Find(user, "firecloud.resp.users") is not null)
+            user = ConfigurationFactory.ParseString("firecloud.anonymous-access = none").WithFallback(user);
         var config = user.WithFallback(address)
             .WithFallback(provider)
             .WithFallback(AkkaOverUdp.Config)

@@ -167,6 +167,8 @@ public sealed class RespSettings
             throw Wrong("the second word is not a password's hash; Firecloud.Host hash-password prints one.");
         if (parts[2] is not ("read" or "write" or "admin"))
             throw Wrong($"'{parts[2]}' is no right; use read, write or admin.");
+        if (parts[3..].Any(prefix => PasswordHash.TryParse(prefix, out _)))
+            throw Wrong("the entry contains a second password hash; separate users with commas.");
         return new RespUserSettings(name, password!, parts[2] != "read", parts[2] == "admin", parts[3..]);
 
         ConfigurationException Wrong(string whatToDo) => reader.Wrong("users", $"\"{name} …\"", whatToDo);

@@ -1,5 +1,6 @@
 using Akka.Configuration;
 using Akka.Configuration.Hocon;
+using Firecloud.Transport;
 
 namespace Firecloud.Host.Settings;
 
@@ -18,6 +19,7 @@ internal static class ConfigFiles
         {
             var root = Parse(Path.GetFullPath(file), 0);
             var config = new Config(root);
+            HoconText.CheckSubstitutions(file, config);
             KnownSettings.Check(config);
             foreach (var name in root.Value.GetObject().Items.Keys)
             {

@@ -1,6 +1,7 @@
 using System.Text.RegularExpressions;
 using Akka.Configuration;
 using Firecloud.Client;
+using Firecloud.Transport;
 
 namespace Firecloud.Host.Settings;
 
@@ -12,19 +13,48 @@ internal static partial class EnvironmentSettings
 {
     private static readonly string[] Beginnings = ["FIRECLOUD__", "AKKA__"];
 
+    private static readonly string[] SecurityVariables =
+    [
+        "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS",
+        "AKKA__REMOTE__FIRECLOUD_UDP__CLIENT_SECRETS",
+        "FIRECLOUD__ANONYMOUS_ACCESS",
+        "FIRECLOUD__RESP__AUDIT",
+        "FIRECLOUD__RESP__USERS",
+        "FIRECLOUD__RESP__TLS__CERTIFICATE",
+        "FIRECLOUD__RESP__TLS__KEY",
+        "FIRECLOUD__RESP__TLS__CLIENT_CA",
+        "FIRECLOUD__RESP__TLS__CLIENT_CRL",
+    ];
+
     /// <summary>Each variable that is a setting, as a layer of its own.</summary>
     /// <param name="variables">Name and value.</param>
     /// <exception cref="ConfigurationException">A variable names no setting; the message says which and the nearest one.</exception>
-    public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables) =>
+    public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
+    {
+        var all = variables.ToList();
+        RejectMisspelledNames([.. all.Select(v => Number().Replace(v.Key, ""))]);
+        return
         [
-            .. variables
-                .Where(v => Beginnings.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
+            .. all.Where(v => Beginnings.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
                 .OrderBy(v => v.Key.Length)
                 .ThenBy(v => v.Key, StringComparer.Ordinal)
                 // NAME__0, NAME__1 and so on are a list, as .NET has it.
                 .GroupBy(v => Number().Replace(v.Key, ""))
                 .Select(g => Read(g.Key, string.Join(',', g.Select(v => v.Value)), isNumbered: g.Any(v => v.Key != g.Key))),
         ];
+    }
+
+    // A name with the wrong case or single underscores would be ignored, and the node would start without that protection.
+    private static void RejectMisspelledNames(List<string> names)
+    {
+        foreach (var expected in SecurityVariables.Except(names))
+        {
+            if (names.Find(name => Letters(name) == Letters(expected)) is { } misspelled)
+                throw new ConfigurationException($"{misspelled} in the environment is not a setting. Rename it to {expected}.");
+        }
+
+        static string Letters(string name) => string.Concat(name.Where(char.IsAsciiLetter)).ToUpperInvariant();
+    }
 
     private static SettingsLayer Read(string name, string value, bool isNumbered)
     {

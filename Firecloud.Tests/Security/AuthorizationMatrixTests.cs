@@ -72,6 +72,7 @@ public sealed class AuthorizationMatrixTests
     [InlineData(Secret + "firecloud.anonymous-access = admin", "admin", "none")]
     [InlineData("firecloud.anonymous-access = read", "read", "read")]
     [InlineData("firecloud.resp.users = [\n]", "none", "none")] // The last user was removed.
+    [InlineData("firecloud { resp.users = [], anonymous-access = auto }", "none", "none")]
     public async Task Listeners_allow_exactly_the_actions_of_the_credential(string settings, string anonymous, string kv739)
     {
         var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000).ToString();

@@ -1,9 +1,12 @@
 using Akka.Actor;
 using Akka.Configuration;
+using Akka.Hosting;
 using Firecloud.Extensions;
 using Firecloud.Hosting;
+using Firecloud.Tests.Transport.Sealing;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Options;
 using Xunit;
 
@@ -20,7 +23,7 @@ public sealed class StartFailsClosedTests : IDisposable
     [Theory]
     [InlineData("firecloud.resp.users = \"app HASH write\"", null, "firecloud.resp.users = ***: expected a list")]
     [InlineData("", "FIRECLOUD_SECRET_FILE", "FIRECLOUD_SECRET_FILE is empty")]
-    [InlineData("", null, "can't be read", "--secret-file", "")]
+    [InlineData("", null, "--secret-file is empty", "--secret-file", "")]
     public async Task Node_exits_with_code_2(string setting, string? emptyVariable, string expected, params string[] options)
     {
         await File.WriteAllTextAsync(
@@ -45,6 +48,39 @@ public sealed class StartFailsClosedTests : IDisposable
         try
         {
             Assert.Contains(expected, Assert.Throws<ConfigurationException>(system.Firecloud).Message, StringComparison.Ordinal);
+        }
+        finally
+        {
+            await system.Terminate();
+        }
+    }
+
+    [Theory]
+    [InlineData(HoconAddMode.Prepend, true, true)]
+    [InlineData(HoconAddMode.Append, false, true)]
+    [InlineData(HoconAddMode.Prepend, false, false)]
+    public async Task WithFirecloudNode_uses_a_secret_from_other_HOCON_or_fails(HoconAddMode mode, bool isFirst, bool fails)
+    {
+        const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
+        var node =
+            $"firecloud {{ members = [\"127.0.0.1:{FreePorts.Udp(1)[0]}\"], votes = [1], node = 0, storage.kind = memory }}\n"
+            + "firecloud.cluster = off";
+        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
+        builder.Services.AddAkka("firecloud", akka =>
+            _ = isFirst
+                ? akka.AddHocon(Secret, mode).WithFirecloudNode(node)
+                : akka.WithFirecloudNode(node).AddHocon(Secret, mode)
+        );
+        using var host = builder.Build();
+        var error = await Record.ExceptionAsync(() => host.StartAsync());
+        var system = host.Services.GetRequiredService<ActorSystem>();
+        try
+        {
+            if (fails)
+                Assert.Contains("is set outside WithFirecloudNode", $"{error}", StringComparison.Ordinal);
+            else
+                Assert.True(error is null, $"{error}");
+            Assert.Equal(fails, system.Settings.Config.GetStringList("akka.remote.firecloud-udp.secrets").Count == 0);
         }
         finally
         {

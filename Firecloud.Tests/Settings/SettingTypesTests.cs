@@ -76,6 +76,11 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("firecloud.resp.users += \"a b read\"", "is not a setting")]
     [InlineData("firecloud.resp { users = }", "firecloud.resp.users = ")]
     [InlineData("mine = text\nfirecloud.resp.users = ${mine}", "expected a list")]
+    [InlineData("base { users = [] }\nfirecloud.resp = ${base} { audit = writes }", "${base} cannot be merged")]
+    [InlineData("base { users = [] }\nfirecloud.resp = { audit = writes } ${base}", "${base} cannot be merged")]
+    [InlineData("base { users = [] }\nfirecloud.resp = ${base}\nfirecloud.resp.audit = writes", "${base} cannot be merged")]
+    [InlineData("base { users = [] }\nfirecloud.resp.audit = writes\nfirecloud.resp = ${base}", "${base} cannot be merged")]
+    [InlineData("# JSON\n{ firecloud.node = 0 }\nfirecloud.resp.users = []", "line 3: the text after the outermost")]
     [InlineData(
         Udp
             + ".secrets = [\""
@@ -105,9 +110,40 @@ public sealed partial class SettingTypesTests : IDisposable
     }
 
     [Fact]
-    public void HoconText_rejects_an_unquoted_list_item_with_a_colon()
+    public void Start_fails_if_the_comma_between_two_users_is_missing()
     {
-        var error = Assert.Throws<ConfigurationException>(() => HoconText.Check("a.conf", "users = [app pbkdf2:1:x write]"));
+        var hash = PasswordHash.Create("password"u8.ToArray(), 1000);
+        var text = $"firecloud.resp.users = [\"app {hash} write app:\" \"b {hash} read\"]";
+        var error = Assert.Throws<ConfigurationException>(() => Start(ReadFile(text)));
+        Assert.Contains("separate users with commas", error.Message, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("base { audit = writes }\nfirecloud.resp = ${base} \n")]
+    [InlineData("level = writes\nfirecloud.resp.audit = ${level}")]
+    [InlineData("// JSON\n{ \"firecloud\": { \"resp\": { \"audit\": \"writes\" } } } # end\n\n")]
+    [InlineData("firecloud.resp = { users = [] } { audit = writes }\nfirecloud.storage {}")]
+    public void Start_accepts_other_forms_of_a_section(string text) =>
+        Assert.Equal(AuditKind.Writes, NodeSettings.From(Start(ReadFile(text))).Resp.Audit);
+
+    [Theory]
+    [InlineData("FIRECLOUD_RESP_USERS", "FIRECLOUD__RESP__USERS")]
+    [InlineData("Firecloud__Resp__Users__0", "FIRECLOUD__RESP__USERS")]
+    [InlineData("FIRECLOUD_RESP__TLS__CLIENT_CA", "FIRECLOUD__RESP__TLS__CLIENT_CA")]
+    [InlineData("AKKA_REMOTE_FIRECLOUD_UDP_SECRETS", "AKKA__REMOTE__FIRECLOUD_UDP__SECRETS")]
+    public void EnvironmentSettings_rejects_a_misspelled_security_variable_unless_the_right_one_is_set(string name, string right)
+    {
+        var error = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([new(name, "x")]));
+        Assert.Contains($"Rename it to {right}.", error.Message, StringComparison.Ordinal);
+        Assert.Single(EnvironmentSettings.Read([new(name, "x"), new(right, "x")]));
+    }
+
+    [Theory]
+    [InlineData("users = [app pbkdf2:1:x write]")]
+    [InlineData("secrets = [$SECRET]")]
+    public void HoconText_rejects_an_unquoted_list_item_with_a_reserved_character(string text)
+    {
+        var error = Assert.Throws<ConfigurationException>(() => HoconText.Check("a.conf", text));
         Assert.Contains("double quotes", error.Message, StringComparison.Ordinal);
     }
 

@@ -1,6 +1,7 @@
 using Akka.Configuration;
+using Akka.Configuration.Hocon;
 
-namespace Firecloud.Host.Settings;
+namespace Firecloud.Transport;
 
 /// <summary>
 /// Finds what Akka's reader of HOCON passes over in silence, so that the rest of a file is not read as it was meant.
@@ -15,9 +16,16 @@ internal static class HoconText
     {
         var open = new Stack<(char Closing, int Line)>();
         var line = 1;
+        char? first = null;
         for (var at = 0; at < text.Length; at++)
         {
             var rest = text.AsSpan(at);
+            if (open.Count == 0 && !char.IsWhiteSpace(text[at]) && text[at] != '#' && !rest.StartsWith("//"))
+            {
+                if (first == '{')
+                    throw Wrong(line, "the text after the outermost '}' would be ignored; move it inside the braces.");
+                first ??= text[at];
+            }
             switch (text[at])
             {
                 case '\n':
@@ -41,6 +49,7 @@ internal static class HoconText
                             + "environment are. Write the value, or ${path} for that of another setting."
                     );
                 // Akka's parser does not advance past these characters in a list, and loops until it runs out of memory.
+                case '$' when !rest.StartsWith("${") && open.TryPeek(out var list) && list.Closing == ']':
                 case ':'
                 or '='
                 or '`'
@@ -70,6 +79,34 @@ internal static class HoconText
             throw Wrong(missing.Line, $"what is opened here is never closed; a '{missing.Closing}' is missing.");
 
         ConfigurationException Wrong(int where, string what) => new($"{file}, line {where}: {what}");
+    }
+
+    /// <summary>Rejects a substituted section that is combined with other settings, because Akka drops its content.</summary>
+    /// <param name="file">The name of the source, for the message.</param>
+    /// <param name="parsed">The configuration as parsed, without fallbacks.</param>
+    /// <exception cref="ConfigurationException">The settings of a substituted section would be ignored.</exception>
+    public static void CheckSubstitutions(string file, Config parsed)
+    {
+        var sections = parsed.Substitutions?.Where(s => s.ResolvedValue?.IsObject() == true) ?? [];
+        if (sections.Except(StandaloneSubstitutions(parsed.Root)).FirstOrDefault() is { } dropped)
+        {
+            throw new ConfigurationException(
+                $"{file}: the section ${{{dropped.Path}}} cannot be merged with other settings and would be ignored. "
+                    + "Write its settings in place, or include them from a file."
+            );
+        }
+    }
+
+    private static IEnumerable<HoconSubstitution> StandaloneSubstitutions(HoconValue value)
+    {
+        var elements = value.Values.Where(e => e is not HoconLiteral l || !string.IsNullOrWhiteSpace(l.Value)).ToList();
+        return elements is [HoconSubstitution only]
+            ? [only]
+            : elements
+                .OfType<HoconObject>()
+                .SelectMany(section => section.Items.Values)
+                .Concat(elements.OfType<HoconArray>().SelectMany(list => list))
+                .SelectMany(StandaloneSubstitutions);
     }
 
     // Up to the next such mark, or the end.
