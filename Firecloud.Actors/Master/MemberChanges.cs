@@ -63,6 +63,12 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
         Send();
     }
 
+    private static AdminReply NoQuorum { get; } =
+        new(false, "The membership could not be read from a quorum; see firecloud status. Nothing was changed.")
+        {
+            IsRetryable = true,
+        };
+
     /// <summary>An operator wants something.</summary>
     /// <param name="request">What.</param>
     /// <param name="told">Gets the answer.</param>
@@ -73,14 +79,14 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
             told(new AdminReply(false, why));
             return;
         }
-        var planned = new PlannedChange(null, "The cluster does not answer; see firecloud status. Nothing was changed.");
+        PlannedChange? planned = null;
         _driver.Order(
             newest =>
             {
                 planned = MemberChange.Of(newest, request, _whole);
-                return request.IsDryRun ? null : planned.Record;
+                return request.IsDryRun ? null : planned.Value.Record;
             },
-            isDecided => told(planned.ToReply(request.IsDryRun, isDecided))
+            isDecided => told(planned?.ToReply(request.IsDryRun, isDecided) ?? NoQuorum)
         );
         Send();
     }

@@ -12,6 +12,7 @@ namespace Firecloud.Host.Commands;
 internal static class MemberCommands
 {
     private static readonly TimeSpan RetryInterval = TimeSpan.FromMilliseconds(250);
+    private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan ServingTimeout = TimeSpan.FromSeconds(2);
 
     private static readonly Option<bool> DryRun = new("--dry-run") { Description = "Print the steps, and change nothing." };
@@ -150,7 +151,14 @@ internal static class MemberCommands
         if (request is null)
             return List(status, json);
         request = request with { IsDryRun = parsed.GetValue(DryRun), IsForced = parsed.GetValue(Force) };
-        var reply = await client.Nodes.OrderAsync(status.Address, request, TimeSpan.FromSeconds(10), stop);
+        var reply = await client.Nodes.OrderAsync(status.Address, request, CommandTimeout, stop);
+        // Directly after the previous change, a node can lose its quorum briefly while the members adopt the new epoch.
+        for (var clock = Stopwatch.StartNew(); reply.IsRetryable && clock.Elapsed < CommandTimeout; )
+        {
+            await Task.Delay(RetryInterval, stop);
+            status = await FindServingAsync(client, nodes, stop);
+            reply = await client.Nodes.OrderAsync(status.Address, request, CommandTimeout, stop);
+        }
         if (!reply.Done)
             return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
         if (request.IsDryRun || parsed.GetValue(NoWait))

@@ -22,6 +22,9 @@ internal sealed record AdminReply(bool Done, string Message)
     /// <summary>True if the command may have taken effect although <see cref="Done"/> is false.</summary>
     public bool IsUnknown { get; init; }
 
+    /// <summary>True if the command was refused only because the node had no quorum, so that a retry may succeed.</summary>
+    public bool IsRetryable { get; init; }
+
     /// <summary>The record that a membership command committed, which contains its goal; otherwise null.</summary>
     public ConfigurationRecord? Committed { get; init; }
 }

@@ -12,6 +12,7 @@ internal static class NodeCodec
     private const byte IsDone = 1;
     private const byte IsUnknown = 2;
     private const byte HasRecord = 4;
+    private const byte IsRetryable = 8;
 
     public static void Write(ByteWriter writer, Hello hello)
     {
@@ -145,8 +146,8 @@ internal static class NodeCodec
 
     public static void Write(ByteWriter writer, AdminReply reply)
     {
-        var hasRecord = reply.Committed is not null;
-        writer.Byte((byte)((reply.Done ? IsDone : 0) | (reply.IsUnknown ? IsUnknown : 0) | (hasRecord ? HasRecord : 0)));
+        var outcome = (reply.Done ? IsDone : 0) | (reply.IsUnknown ? IsUnknown : 0) | (reply.IsRetryable ? IsRetryable : 0);
+        writer.Byte((byte)(outcome | (reply.Committed is null ? 0 : HasRecord)));
         writer.Text(reply.Message);
         if (reply.Committed is { } record)
             ConfigurationCodec.Write(writer, record);
@@ -154,10 +155,11 @@ internal static class NodeCodec
 
     public static AdminReply ReadAdminReply(ref ByteReader reader)
     {
-        var flags = reader.Flags(IsDone | IsUnknown | HasRecord);
+        var flags = reader.Flags(IsDone | IsUnknown | HasRecord | IsRetryable);
         return new AdminReply((flags & IsDone) != 0, reader.Text())
         {
             IsUnknown = (flags & IsUnknown) != 0,
+            IsRetryable = (flags & IsRetryable) != 0,
             Committed = (flags & HasRecord) != 0 ? ConfigurationCodec.Read(ref reader) : null,
         };
     }

@@ -66,7 +66,7 @@ public sealed class SecretTests : IAsyncLifetime
 
         var orders = await Command.RunAsync(Command.Host("bootstrap", "--node", _addresses[0], "--secret-file", ClientsFile));
         Assert.Contains("Orders need the members' secret", $"{orders}", StringComparison.Ordinal);
-        Assert.Equal(4, orders.ExitCode); // The command was sent and got no response, so its outcome is unknown.
+        Assert.Equal(3, orders.ExitCode); // The probe before the command fails, so the command is never sent.
         await TestSecrets.WriteAsync(Path.Combine(_folder, "other"), TestSecrets.Other);
         foreach (var arguments in new string[][] { [], ["--secret-file", Path.Combine(_folder, "other")] })
         {

@@ -80,6 +80,7 @@ internal sealed class RandomMessages(Random random)
             MessageKind.AdminReply => new AdminReply(Flip(), $"wörtlich {Long()}")
             {
                 IsUnknown = Flip(),
+                IsRetryable = Flip(),
                 Committed = Flip() ? ConfigurationRecord() : null,
             },
             MessageKind.ScanQuestion => new ScanQuestion(Epoch(), Long(), Position(), Flip()),
