@@ -48,7 +48,7 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
                 LastError = e.Message;
             }
             if (clock.Elapsed > patience)
-                throw new FirecloudException($"No node answers this. {LastError}");
+                throw new FirecloudException($"No node could serve the request. {LastError}");
             await SkipNodeAsync(stop).ConfigureAwait(false);
         }
         throw new FirecloudException("The client was closed.");

@@ -44,7 +44,7 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     private static OperationResult Interrupted { get; } =
         OperationResult.Unknown(
             "The client stopped waiting after the write was sent, for example because it was closed. "
-                + "The write may have been applied, or may yet be. Get the key before you try again."
+                + "The write may have been applied or may still be applied. Read the key before you retry."
         );
 
     internal sealed override bool TryMarkSent() =>

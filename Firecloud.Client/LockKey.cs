@@ -73,7 +73,9 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 
     /// <summary>Converts the result of the last attempt into the result of all attempts.</summary>
     public Answer<FirecloudLock?> Overall(Answer<FirecloudLock?> last) =>
-        _isDoubtful && last is Refused<FirecloudLock?> refused ? Unconfirmed($"the last one failed ({refused.Reason})") : last;
+        _isDoubtful && last is Refused<FirecloudLock?> refused
+            ? Unconfirmed($"the last attempt failed ({refused.Reason})")
+            : last;
 
     /// <summary>Lets it last as long again, if this attempt has it.</summary>
     public Task<OperationResult> RenewAsync(FirecloudClient client, TimeSpan? timeout, CancellationToken cancellationToken) =>

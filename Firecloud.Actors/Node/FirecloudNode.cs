@@ -187,7 +187,7 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             return null;
         if (isThere)
         {
-            return $"{settings.Storage.Folder} is of {settings.Address} before it was removed; since then it is a member anew, and needs an empty folder.";
+            return $"{settings.Storage.Folder} predates the removal of {settings.Address}. Rejoining the cluster requires an empty data directory.";
         }
         return place < 0
             ? $"{settings.Address} is no member of this cluster any more; since {record.Configuration}. To bring the machine back: firecloud member add, "

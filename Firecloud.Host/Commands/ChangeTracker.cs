@@ -116,7 +116,7 @@ internal static class ChangeTracker
             catch (OperationCanceledException)
             {
                 throw Unfinished(
-                    stop.IsCancellationRequested ? "The command was interrupted" : "The time of --wait expired",
+                    stop.IsCancellationRequested ? "The command was interrupted" : "The --wait timeout expired",
                     last
                 );
             }

@@ -109,7 +109,7 @@ internal static class ClusterChecks
         if (status.Counters.GetValueOrDefault("divergent") is > 0 and var divergent)
             yield return new Finding(
                 node.Node,
-                $"The node found {divergent} keys with one version and two values.",
+                $"The node found {divergent} keys with different values for the same version.",
                 "Keep its log and report this bug."
             );
     }

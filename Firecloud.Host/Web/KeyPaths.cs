@@ -152,7 +152,7 @@ internal sealed class KeyPaths
                 await Json.RefuseAsync(
                     context,
                     StatusCodes.Status400BadRequest,
-                    $"expiresMs = {text}: give 1 to 3153600000000 ms, or keep."
+                    $"expiresMs = {text}: expected 1 to 3153600000000 ms, or 'keep'."
                 );
                 return;
             }

@@ -20,7 +20,7 @@ internal readonly record struct PlannedChange(ConfigurationRecord? Record, strin
             (_, true) => new AdminReply(true, Told) { Committed = Record },
             (_, false) => new AdminReply(
                 false,
-                "Another membership change came first, or the quorum was lost; see firecloud member list. Nothing was changed."
+                "A concurrent membership change was committed first, or the quorum was lost; see firecloud member list. Nothing was changed."
             ),
             _ => new AdminReply(false, "The change may or may not have been committed; see firecloud member list.")
             {

@@ -235,9 +235,7 @@ internal static class ScanCommands
         if (Array.FindIndex(failures, r => r.Kind == ResultKind.Unknown) is >= 0 and var unknown)
             return $"{RespErrors.Of(command, failures[unknown])} At least {deleted} keys were deleted.";
         var error = RespErrors.Of(command, failures[^1]);
-        return deleted == 0
-            ? error
-            : $"PARTIAL {command} deleted {deleted} keys and not the others. The same again is harmless. {error}";
+        return deleted == 0 ? error : $"PARTIAL {command} deleted only {deleted} keys. It is safe to retry. {error}";
     }
 
     private static Task<OperationResult[]> DeleteAsync(CommandCall call, Key[] keys)

@@ -59,7 +59,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
             string[] added = [.. prefixes.Where(p => !taken.ContainsKey(p))];
             var count = taken.Count + added.Length;
             if (count > MostOfOne)
-                return $"ERR Keys with {count} different prefixes would be followed for this client; at most {MostOfOne} are.";
+                return $"ERR This client would watch {count} prefixes; the limit is {MostOfOne}.";
             var user = new Requester(follower.User, null, IsTrusted: false);
             if (_shares.Take(user, added, Environment.TickCount64) is { } why)
                 return $"ERR {why}";
