@@ -100,17 +100,20 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     {
         var records = new List<BackupRecord>(keys.Count);
         var without = 0;
+        var nowMs = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
         foreach (var key in keys)
         {
             // Firecloud's own keys belong to the cluster, not to its data.
             if (ReservedKeys.Contains(key.Key))
                 continue;
-            if (key.IsDecided && (key.Value is not null || !withValues))
+            // A restore restarts every lease, so the owner must confirm that an overdue one has not expired.
+            var isFinal = key.IsDecided && (key.LeaseMs == 0 || key.ExpiresAt > nowMs);
+            if (isFinal && (key.Value is not null || !withValues))
             {
                 records.Add(BackupRecord.Of(key));
                 continue;
             }
-            without += key.IsDecided ? 1 : 0;
+            without += isFinal ? 1 : 0;
             Got++;
             _gets.Add(GetAsync(key, stop));
         }

@@ -17,6 +17,20 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 
     public void Dispose() => Directory.Delete(_folder, recursive: true);
 
+    // Replicas keep an expired record for at least a second, and a restore would restart its sliding expiration.
+    [Fact]
+    public async Task Backup_omits_a_sliding_entry_that_has_expired_but_is_still_stored()
+    {
+        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        var idle = TimeSpan.FromMilliseconds(50);
+        Assert.True((await client.PutAsync("live", "v", Expiry.WhenIdleFor(TimeSpan.FromHours(1)))).IsDone);
+        Assert.True((await client.PutAsync("expired", "v", Expiry.WhenIdleFor(idle))).IsDone);
+        await Task.Delay(2 * idle);
+        var summary = await FirecloudBackup.BackupAsync(client, _folder);
+        Assert.Equal("live", Assert.Single(Read(summary.File)).Key);
+    }
+
     [Theory]
     [InlineData(false, false)]
     [InlineData(false, true)]
