@@ -168,7 +168,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     {
         _node.Counters.RequestsTaken++;
         pending.TakenAt = Stopwatch.GetTimestamp();
-        if (_node.Settings.Limits.Violation(pending.Key.Length, pending.Operation.Value?.Length ?? 0) is { } wrong)
+        if (SizeViolation(pending.Key, pending.Operation) is { } wrong)
         {
             pending.Complete(OperationResult.Refused(RefusalReason.BadRequest, wrong));
         }
@@ -274,11 +274,14 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     }
 
     // Members keep reserved keys for their clients.
-    private string? Violation(Request request, bool isMember)
-    {
-        var (limits, value) = (_node.Settings.Limits, request.Operation.Value?.Length ?? 0);
-        return isMember ? limits.Violation(request.Key.Length, value) : limits.Violation(request.Key, value);
-    }
+    private string? Violation(Request request, bool isMember) =>
+        isMember
+            ? SizeViolation(request.Key, request.Operation)
+            : _node.Settings.Limits.Violation(request.Key, request.Operation.Value?.Length ?? 0);
+
+    // The membership record is exempt. Otherwise small limits would block every membership change and every restore.
+    private string? SizeViolation(Key key, Operation operation) =>
+        key == ConfigurationRecord.Key ? null : _node.Settings.Limits.Violation(key.Length, operation.Value?.Length ?? 0);
 
     private bool HasQuorum =>
         _links is { State: not NodeState.Waiting } links && _node.Configuration.Votes.IsQuorum(links.Usable);

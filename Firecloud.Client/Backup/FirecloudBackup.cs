@@ -116,7 +116,7 @@ public static class FirecloudBackup
         }
         if (!ignoreVersions)
         {
-            await new RestoreEpoch(client, summary.Header.Begun)
+            await new RestoreEpoch(client, cluster.Limits, summary.Header.Begun)
                 .RaiseAboveAsync(Math.Max(summary.HighestEpoch, summary.Header.Epoch), cancellationToken)
                 .ConfigureAwait(false);
         }

@@ -75,7 +75,7 @@ public static class FirecloudLines
     )
     {
         var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-        var epoch = new RestoreEpoch(client, savedAt: null);
+        var epoch = new RestoreEpoch(client, cluster.Limits, savedAt: null);
         var savedEpoch = 0u; // The highest epoch in the lines that have been read.
         if (input.CanSeek)
         {

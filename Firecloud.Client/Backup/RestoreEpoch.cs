@@ -9,8 +9,9 @@ namespace Firecloud.Client.Backup;
 /// the cluster that the data came from (protocol.md section 9, "Epoch jumps").
 /// </summary>
 /// <param name="client">A client of the target cluster.</param>
+/// <param name="limits">The size limits of the target cluster.</param>
 /// <param name="savedAt">The time at which the data was saved, or null if that is unknown.</param>
-internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? savedAt)
+internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, DateTimeOffset? savedAt)
 {
     private static readonly TimeSpan RequestTimeout = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan AdoptionTimeout = TimeSpan.FromSeconds(30);
@@ -94,12 +95,13 @@ internal sealed class RestoreEpoch(FirecloudClient client, DateTimeOffset? saved
     {
         var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);
         await client.RaiseFloorsAsync(floor, cancellationToken).ConfigureAwait(false);
-        var unusedKey = $"firecloud restore {Guid.NewGuid():n}";
+        var deleteIfAbsent = Operation.CompareAndSet(EntryVersion.None, value: null);
         for (var clock = Stopwatch.StartNew(); ; )
         {
-            var result = await client
-                .RunAsync(unusedKey, Operation.Delete(), RequestTimeout, cancellationToken)
-                .ConfigureAwait(false);
+            // A key that is shortened to a small limit may exist. The condition then leaves it unchanged.
+            var name = $"firecloud restore {Guid.NewGuid():n}";
+            var key = name[Math.Max(0, name.Length - limits.Key)..];
+            var result = await client.RunAsync(key, deleteIfAbsent, RequestTimeout, cancellationToken).ConfigureAwait(false);
             if (result.Kind == ResultKind.Done && result.Chosen > floor)
                 return;
             cancellationToken.ThrowIfCancellationRequested();

@@ -97,6 +97,23 @@ public sealed class RestoreFencingTests : IDisposable
         Assert.True((await client.GetAndRenewAsync("key")).Result!.Version > restored.Version, "The lease was not restored.");
     }
 
+    [Fact]
+    public async Task Restore_and_import_raise_the_epoch_under_small_size_limits()
+    {
+        await using var cluster = await TestCluster.StartAsync([1, 1, 1], "firecloud.limits { key = 3 B, value = 1 B }");
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
+        await FirecloudBackup.RestoreAsync(client, WriteBackup(epoch: 1));
+        var restored = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
+        Assert.True(restored > Epochs.RestoreJump, $"The epoch is {restored}.");
+
+        using var lines = new MemoryStream();
+        await FirecloudLines.ExportAsync(client, lines);
+        lines.Position = 0;
+        await FirecloudLines.ImportAsync(client, lines);
+        var imported = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
+        Assert.True(imported >= restored + Epochs.RestoreJump, $"The epochs are {restored} and {imported}.");
+    }
+
     // Each call uses a new client, so that the result cannot depend on what the restoring client remembers.
     private static async Task<string> LockAsync(TestCluster cluster, string above)
     {
