@@ -227,6 +227,20 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Null(await client.ReadAsync());
     }
 
+    [Theory]
+    [InlineData("SUBSCRIBE", "__keyspace@0__:k")]
+    [InlineData("FIRECLOUD.WATCH", "k")]
+    public async Task Idle_timeout_does_not_close_a_connection_that_waits_for_notifications(string command, string argument)
+    {
+        await using var cluster = await RespCluster.StartAsync("idle-timeout = 1 s", 1);
+        await using var subscriber = await cluster.ConnectAsync(0, 3);
+        Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.AskAsync(command, argument));
+        await using var idle = await cluster.ConnectAsync();
+        Assert.Equal("+PONG", await idle.AskAsync("PING"));
+        Assert.Null(await idle.ReadAsync());
+        Assert.Equal("+PONG", await subscriber.AskAsync("PING"));
+    }
+
     // /proc/net/tcp has a line for each end of a connection; its sixth word begins with 02 while the system waits to ask whether
     // the other end is still there.
     [Fact]

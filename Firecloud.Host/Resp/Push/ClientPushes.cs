@@ -48,6 +48,9 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
     /// <summary>Channels and patterns that it has subscribed to.</summary>
     public int Subscriptions => _channels.Count + _patterns.Count;
 
+    /// <summary>True if the client has a subscription or a watch, so that it has a reason to send nothing.</summary>
+    public bool IsListening => Subscriptions > 0 || _watched is not null;
+
     /// <summary>The keys that it has to be told of begin so.</summary>
     public IReadOnlySet<string> Prefixes
     {

@@ -299,7 +299,8 @@ internal sealed class RespServer : IAsyncDisposable
             return;
         foreach (var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastMs < now - Settings.IdleTimeoutMs))
         {
-            client.Abort("It was idle (firecloud.resp.idle-timeout).");
+            if (!client.Pushes.IsListening)
+                client.Abort("It was idle (firecloud.resp.idle-timeout).");
         }
     }
 
