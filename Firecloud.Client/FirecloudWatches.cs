@@ -71,7 +71,7 @@ public static class FirecloudWatches
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4); // a node says something within three seconds
 
-    // This token covers no change log, so a caller that stops between Gap and Current receives the gap again when it resumes.
+    // This token covers no change log, so a caller that stops during a listing, before Current, receives a gap when it resumes.
     private static readonly string GapToken = WatchTokens.Print(new WatchToken([]));
 
     /// <summary>
@@ -155,7 +155,10 @@ public static class FirecloudWatches
                     await foreach (var (key, result) in all.ConfigureAwait(false))
                     {
                         if (result.Value is not null)
-                            yield return EventOf(key, result);
+                            yield return EventOf(key, result) with
+                            {
+                                Token = GapToken,
+                            };
                     }
                     reader.OnListed(NowMs);
                 }

@@ -63,6 +63,21 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
     }
 
     [Fact]
+    public async Task Watch_that_resumes_within_the_initial_listing_reports_a_gap()
+    {
+        await PutAsync("a", "1");
+        using var first = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
+        var listed = await NextAsync(first);
+        Assert.Matches(@"^id: \S+ event: set", listed);
+        Assert.Equal(HttpStatusCode.OK, (await _browser.DeleteAsync("/api/v1/keys/a")).StatusCode);
+
+        _browser.DefaultRequestHeaders.Add("Last-Event-ID", listed.Split(' ')[1]);
+        using var resumed = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
+        Assert.Contains("event: gap", await NextAsync(resumed), StringComparison.Ordinal);
+        Assert.Contains("event: current", await NextAsync(resumed), StringComparison.Ordinal);
+    }
+
+    [Fact]
     public async Task One_user_gets_half_of_the_watches()
     {
         for (var i = 0; i < 32; i++)
