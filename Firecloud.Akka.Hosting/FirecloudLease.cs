@@ -23,6 +23,7 @@ public sealed class FirecloudLease : Lease, IDisposable
     private LockKey? _wanted; // kept while it is not had: an answer that nobody knows is asked for again
     private FirecloudLock? _held;
     private Action<Exception?>? _lost;
+    private bool _isDisposed;
 
     /// <param name="settings">From Akka.</param>
     /// <param name="system">The system; <see cref="FirecloudHosting.WithFirecloud"/> says where its nodes are.</param>
@@ -44,6 +45,7 @@ public sealed class FirecloudLease : Lease, IDisposable
             throw new LeaseTimeoutException($"{Settings.LeaseName} is being acquired or released already.");
         try
         {
+            ObjectDisposedException.ThrowIf(Volatile.Read(ref _isDisposed), this);
             if (leaseLostCallback is not null)
                 Volatile.Write(ref _lost, leaseLostCallback);
             if (CheckLease())
@@ -59,7 +61,13 @@ public sealed class FirecloudLease : Lease, IDisposable
             if (held is null)
                 return false;
             _wanted = null;
-            Volatile.Write(ref _held, held);
+            // The full fence ensures that a concurrent Dispose sees the lock, or that this call sees the disposal.
+            Interlocked.Exchange(ref _held, held);
+            if (Volatile.Read(ref _isDisposed))
+            {
+                await held.DisposeAsync().ConfigureAwait(false);
+                throw new ObjectDisposedException(nameof(FirecloudLease));
+            }
             held.Lost.Register(() => Volatile.Read(ref _lost)?.Invoke(null));
             return true;
         }
@@ -92,8 +100,16 @@ public sealed class FirecloudLease : Lease, IDisposable
     /// <summary>Whether this object has the lease, by a clock that nobody sets.</summary>
     public override bool CheckLease() => Volatile.Read(ref _held) is { IsHeld: true };
 
-    /// <summary>Lets go of what it waits with; a lease that is held ends by itself.</summary>
-    public void Dispose() => _oneAtATime.Dispose();
+    /// <summary>
+    /// Stops renewing a held lease and reports it as lost. Other owners can acquire it after the heartbeat timeout; call
+    /// <see cref="Release"/> first to free it immediately.
+    /// </summary>
+    public void Dispose()
+    {
+        // The semaphore holds no handle, and calls in flight still use it.
+        Interlocked.Exchange(ref _isDisposed, true);
+        Volatile.Read(ref _held)?.Abandon();
+    }
 
     private LockKey NewKey()
     {

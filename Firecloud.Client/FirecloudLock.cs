@@ -95,6 +95,9 @@ public sealed class FirecloudLock : IAsyncDisposable
             await _key.ReleaseAsync(_client).ConfigureAwait(false);
     }
 
+    /// <summary>Stops the renewals and reports the lock as lost. The key stays until its lease ends.</summary>
+    internal void Abandon() => Lose();
+
     private void HoldSince(long sentAt)
     {
         Volatile.Write(ref _until, sentAt + (long)(_key.Lease.TotalSeconds * 0.9 * _time.TimestampFrequency));

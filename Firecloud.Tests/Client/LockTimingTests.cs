@@ -130,6 +130,37 @@ public sealed class LockTimingTests : IAsyncLifetime
         Assert.True(await acquiring);
     }
 
+    [Fact]
+    public async Task AkkaLease_dispose_stops_the_renewals_and_lets_the_lease_expire()
+    {
+        var lease = NewLease();
+        var lost = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var acquiring = lease.Acquire(_ => lost.SetResult());
+        await _node.RespondAsync(Applied());
+        Assert.True(await acquiring);
+
+        lease.Dispose();
+        Assert.False(lease.CheckLease());
+        await lost.Task.WaitAsync(ScriptedNode.Timeout);
+        _node.Time.Advance(TimeSpan.FromSeconds(2));
+        Assert.True(await lease.Release());
+        Assert.Equal(0, _node.Waiting);
+        await Assert.ThrowsAsync<ObjectDisposedException>(lease.Acquire);
+    }
+
+    [Fact]
+    public async Task AkkaLease_releases_a_grant_that_arrives_after_dispose()
+    {
+        var lease = NewLease();
+        var acquiring = lease.Acquire();
+        var take = await _node.NextAsync();
+        lease.Dispose();
+        take.Complete(Applied());
+        Assert.True((await _node.RespondAsync(Applied(2))).Removes);
+        await Assert.ThrowsAsync<ObjectDisposedException>(() => acquiring);
+        Assert.False(lease.CheckLease());
+    }
+
     private FirecloudLease NewLease()
     {
         var times = new TimeoutSettings(TimeSpan.FromSeconds(1), TimeSpan.FromSeconds(10), TimeSpan.FromSeconds(5));
