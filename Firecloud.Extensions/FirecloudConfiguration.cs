@@ -46,6 +46,8 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
 
         public void Dispose()
         {
+            if (_ends.IsCancellationRequested)
+                return;
             _ends.Cancel();
             _ends.Dispose();
         }
@@ -65,7 +67,8 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
 
         private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
-            var (data, isWhole) = (new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase), false);
+            // Keys are case-sensitive but settings are not. If several keys name one setting, the key received last wins.
+            var (data, isWhole) = (new OrderedDictionary<string, string?>(StringComparer.Ordinal), false);
             try
             {
                 await foreach (var told in client.WatchAsync(prefix, cancellationToken: stop).ConfigureAwait(false))
@@ -73,13 +76,16 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                     switch (told.Kind)
                     {
                         case WatchEventKind.Set:
-                            data[told.Key.Text[prefix.Length..]] = told.Entry!.Text;
+                            var name = told.Key.Text[prefix.Length..];
+                            data.Remove(name);
+                            data.Add(name, told.Entry!.Text);
                             break;
                         case WatchEventKind.Deleted:
                             data.Remove(told.Key.Text[prefix.Length..]);
                             break;
                         case WatchEventKind.Gap:
-                            (data, isWhole) = (new Dictionary<string, string?>(StringComparer.OrdinalIgnoreCase), false);
+                            data.Clear();
+                            isWhole = false;
                             break;
                         default:
                             isWhole = true;
@@ -87,7 +93,10 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                     }
                     if (!isWhole)
                         continue; // the settings from before hold until all are known
-                    Data = new Dictionary<string, string?>(data, StringComparer.OrdinalIgnoreCase);
+                    var settings = new Dictionary<string, string?>(data.Count, StringComparer.OrdinalIgnoreCase);
+                    foreach (var (key, value) in data)
+                        settings[key] = value;
+                    Data = settings;
                     _isKnown.Set();
                     TellApplication();
                 }

@@ -30,4 +30,36 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
         while (configuration["Logging:Level"] is not null)
             Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The deletion was not told.");
     }
+
+    [Fact]
+    public async Task Configuration_keeps_a_setting_when_a_key_that_differs_only_in_case_is_deleted()
+    {
+        var client = fixture.Remote;
+        await client.PutAsync("case:color", "old");
+        await client.PutAsync("case:Color", "new");
+        var configuration = new ConfigurationBuilder()
+            .AddFirecloud(o => o.Nodes.Add(fixture.Cluster.NameOf(0)), "case:", TimeSpan.FromSeconds(30))
+            .Build();
+        using var provider = (IDisposable)configuration;
+        using var reloaded = new SemaphoreSlim(0);
+        using var subscription = ChangeToken.OnChange(configuration.GetReloadToken, () => reloaded.Release());
+        await client.DeleteAsync("case:color");
+        // Changes of different keys are not ordered, so the test waits for two later writes in turn.
+        foreach (var step in new[] { "1", "2" })
+        {
+            await client.PutAsync("case:step", step);
+            while (configuration["step"] != step)
+                Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(30)));
+        }
+        Assert.Equal("new", configuration["color"]);
+    }
+
+    [Fact]
+    public void Configuration_can_be_disposed_twice()
+    {
+        var builder = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("127.0.0.1:1"), patience: TimeSpan.Zero);
+        var configuration = (IDisposable)builder.Build();
+        configuration.Dispose();
+        Assert.Null(Xunit.Record.Exception(configuration.Dispose));
+    }
 }
