@@ -1,4 +1,5 @@
 using System.Globalization;
+using System.Text;
 
 namespace Firecloud.Transport;
 
@@ -23,4 +24,14 @@ internal static class HostPort
             && port <= 65535;
         return isPort ? null : $"'{text}' has no port from {leastPort} to 65535 after the colon.";
     }
+
+    /// <summary>Checks that a text is an ASCII host name or an IPv4 address.</summary>
+    public static bool IsHost(string text) =>
+        Ascii.IsValid(text) && Uri.CheckHostName(text) is UriHostNameType.Dns or UriHostNameType.IPv4;
+
+    /// <summary>Checks that a text is a valid address in the form in which members are listed, ignoring case.</summary>
+    public static bool IsCanonical(string text) =>
+        WhyNone(text, out var host, out var port) is null
+        && IsHost(host)
+        && text.Equals($"{host}:{port}", StringComparison.OrdinalIgnoreCase);
 }

@@ -4,6 +4,8 @@ using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Logs;
 
 namespace Firecloud.Actors.Master;
 
@@ -68,7 +70,7 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
     /// <param name="told">Gets the answer.</param>
     public void Order(MemberRequest request, Action<AdminReply> told)
     {
-        if (WhyNotYet() is { } why)
+        if ((ValidateAddress(request) ?? WhyNotYet()) is { } why)
         {
             told(new AdminReply(false, why));
             return;
@@ -77,13 +79,33 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
         _driver.Order(
             newest =>
             {
-                planned = MemberChange.Of(newest, request, _whole);
+                planned = Plan(newest, request);
                 return request.IsDryRun ? null : planned.Record;
             },
             isDecided => told(planned.ToReply(request.IsDryRun, isDecided))
         );
         Send();
     }
+
+    // Planning has no side effects, so a request that leads to an invalid configuration is refused and does not stop the node.
+    private PlannedChange Plan(ConfigurationRecord record, MemberRequest request)
+    {
+        try
+        {
+            return MemberChange.Of(record, request, _whole);
+        }
+        catch (ArgumentException e)
+        {
+            return new PlannedChange(null, $"The resulting configuration would be invalid. {e.Message} Nothing was changed.");
+        }
+    }
+
+    // Members are compared and printed as text, so each address must have exactly one spelling.
+    private static string? ValidateAddress(MemberRequest request) =>
+        request.Order is MemberOrder.Add or MemberOrder.Replace or MemberOrder.Move && !HostPort.IsCanonical(request.Address)
+            ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IPv4 address "
+                + "and a port from 1 to 65535 without leading zeros. Nothing was changed."
+            : null;
 
     // Who does not know of epochs would take what is said in another one.
     private string? WhyNotYet()

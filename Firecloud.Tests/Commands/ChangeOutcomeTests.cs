@@ -62,6 +62,40 @@ public sealed class ChangeOutcomeTests : IDisposable
     }
 
     [Fact]
+    public async Task MemberChange_refuses_an_invalid_or_differently_spelled_address()
+    {
+        await using var cluster = await TestCluster.StartAsync([1]);
+        var member = cluster.NameOf(0);
+        var respelled = member.Replace(":", ":0", StringComparison.Ordinal);
+        foreach (var address in (string[])[respelled, "a:+1", "http://a:1", "a :1", "a\nforged:1", "a\u202e:1"])
+        {
+            foreach (var order in (MemberOrder[])[MemberOrder.Add, MemberOrder.Replace, MemberOrder.Move])
+            {
+                var request = new MemberRequest(order, member, address, 1) { IsForced = true };
+                var reply = await cluster.Node(0).OrderAsync(request, Timeout);
+                Assert.False(reply.Done, reply.Message);
+                Assert.Contains("is not a valid address", reply.Message, StringComparison.Ordinal);
+            }
+        }
+        foreach (var address in (string[])["Node_1.Example.com:8808", "firecloud-0.firecloud.:1", "10.0.0.1:65535"])
+        {
+            var request = new MemberRequest(MemberOrder.Add, "", address, 1) { IsDryRun = true };
+            var reply = await cluster.Node(0).OrderAsync(request, Timeout);
+            Assert.True(reply.Done, reply.Message);
+        }
+    }
+
+    [Fact]
+    public async Task MasterMove_is_refused_when_it_would_exceed_the_max_votes()
+    {
+        await using var cluster = await TestCluster.StartAsync([100, 100]);
+        var reply = await cluster.Node(0).OrderAsync(new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""), Timeout);
+        Assert.False(reply.Done, reply.Message);
+        Assert.Contains("101 votes", reply.Message, StringComparison.Ordinal);
+        Assert.True((await cluster.Node(0).StatusAsync(Timeout)).Serving);
+    }
+
+    [Fact]
     public async Task Recover_exits_0_only_after_the_node_votes_again()
     {
         await using var cluster = await TestCluster.StartAsync([2, 1]);
