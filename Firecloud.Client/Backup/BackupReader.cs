@@ -25,6 +25,12 @@ internal sealed class BackupReader : IDisposable
         }
         try
         {
+            if (!_stream.CanSeek)
+            {
+                throw new BackupFileException(
+                    $"{file} is not a regular file. A backup is read twice, so save it to a file before you restore it."
+                );
+            }
             ReadPreamble();
             var (kind, content) = NextBlock();
             if (kind != BlockKind.Header)

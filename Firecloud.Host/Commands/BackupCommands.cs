@@ -183,12 +183,15 @@ internal static class BackupCommands
     {
         int Failure(string status, string message, int code) => Printer.Failure(status, message, parsed.GetValue(json), code);
         Func<int> print;
+        var isConnected = false;
         try
         {
             await using var client = await FirecloudClient.ConnectAsync(
                 parsed.GetValue(nodes)!,
-                SecretOptions.For(parsed, new FirecloudClientOptions())
+                SecretOptions.For(parsed, new FirecloudClientOptions()),
+                Interruption.Token
             );
+            isConnected = true;
             print = await ProgressBar.WithAsync(parsed.GetValue(json), progress => run(client, progress));
         }
         catch (BackupFileException e)
@@ -207,7 +210,7 @@ internal static class BackupCommands
         }
         catch (OperationCanceledException)
         {
-            return isWriting
+            return isWriting && isConnected
                 ? Failure("unknown", "It was cancelled; some keys may have been written.", ExitCodes.Unknown)
                 : Failure("refused", "It was cancelled.", ExitCodes.Refused);
         }

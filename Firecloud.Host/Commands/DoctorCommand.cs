@@ -27,7 +27,7 @@ internal static class DoctorCommand
                     ? MachineAsync(parsed, file, parsed.GetValue(json))
                     : ClientCommands.RunAsync(parsed, async (client, time) =>
                     {
-                        var survey = await StatusCommand.SurveyAsync(client, parsed.GetValue(nodes)!, time);
+                        var survey = await StatusCommand.SurveyAsync(client, parsed.GetValue(nodes)!, time, stop);
                         return Print(ClusterChecks.Find(survey.Nodes), parsed.GetValue(json));
                     })
         );

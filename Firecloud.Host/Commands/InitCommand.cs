@@ -50,20 +50,39 @@ internal static class InitCommand
         command.Options.Add(SecretFile);
         command.SetAction(parsed =>
         {
+            List<string> directories = [];
             try
             {
                 var folder = parsed.GetValue(Folder)!;
                 var machines = parsed.GetValue(Machines)!;
-                Write(folder, machines, Members(machines), parsed.GetValue(Data)!, SecretOf(parsed.GetValue(SecretFile)));
-                return ExitCodes.Done;
+                var (members, secret) = (Members(machines), SecretOf(parsed.GetValue(SecretFile)));
+                Write(folder, machines, members, parsed.GetValue(Data)!, secret, directories);
             }
             catch (Exception e) when (e is ConfigurationException or IOException or UnauthorizedAccessException)
             {
                 Printer.Error(e.Message);
-                return ExitCodes.BadInput;
+                return TryDelete(directories) ? ExitCodes.BadInput : ExitCodes.Unknown;
             }
+            // Printing comes last, because exit code 6 promises that all files were written.
+            directories.ForEach(Console.WriteLine);
+            return ExitCodes.Done;
         });
         return command;
+    }
+
+    private static bool TryDelete(List<string> directories)
+    {
+        try
+        {
+            foreach (var directory in directories.Where(Directory.Exists))
+                Directory.Delete(directory, recursive: true);
+            return true;
+        }
+        catch (Exception e) when (e is IOException or UnauthorizedAccessException)
+        {
+            Printer.Error($"The incomplete files could not be deleted: {e.Message}");
+            return false;
+        }
     }
 
     private static List<Member> Members(string[] machines)
@@ -76,7 +95,7 @@ internal static class InitCommand
             var address = machine.Contains(':', StringComparison.Ordinal) ? machine : $"{machine}:{DefaultPort}";
             if (HostPort.WhyNone(address, out var host, out var port) is { } wrong)
                 throw new ConfigurationException(wrong);
-            if (Uri.CheckHostName(host) == UriHostNameType.Unknown)
+            if (!HostPort.IsHost(host))
                 throw new ConfigurationException($"'{host}' is no name of a machine.");
             var member = new Member(host, port);
             if (members.Contains(member))
@@ -94,7 +113,14 @@ internal static class InitCommand
         return File.ReadAllText(file);
     }
 
-    private static void Write(string folder, string[] machines, List<Member> members, string data, string secret)
+    private static void Write(
+        string folder,
+        string[] machines,
+        List<Member> members,
+        string data,
+        string secret,
+        List<string> directories
+    )
     {
         if (Directory.Exists(folder) && Directory.EnumerateFileSystemEntries(folder).Any())
             throw new ConfigurationException($"{folder} is not empty; name a new folder, or delete what is in it.");
@@ -111,6 +137,7 @@ internal static class InitCommand
                 areHostsEnough ? machines[i].Split(':')[0] : $"{members[i].Host}-{members[i].Port}"
             );
             Directory.CreateDirectory(machine);
+            directories.Add(machine);
             File.WriteAllText(Path.Combine(machine, "secret"), secret);
             File.WriteAllText(Path.Combine(machine, "admin-password"), password + "\n");
             File.WriteAllText(
@@ -134,7 +161,6 @@ internal static class InitCommand
 
                 """
             );
-            Console.WriteLine(machine);
         }
     }
 }

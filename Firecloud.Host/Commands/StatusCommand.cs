@@ -28,25 +28,28 @@ internal static class StatusCommand
                     new FirecloudClientOptions { ConnectTimeout = time, OperationTimeout = time }
                 );
                 return parsed.GetValue(Watch)
-                    ? WatchAsync(parsed.GetValue(nodes)!, time, options, stop)
-                    : RunAsync(parsed.GetValue(nodes)!, parsed.GetValue(json), time, options);
+                    ? WatchAsync(parsed.GetValue(nodes)!, parsed.GetValue(json), time, options, stop)
+                    : RunAsync(parsed.GetValue(nodes)!, parsed.GetValue(json), time, options, stop);
             }
         );
         return command;
     }
 
-    private static async Task<int> RunAsync(string[] nodes, bool json, TimeSpan time, FirecloudClientOptions options)
+    private static async Task<int> RunAsync(
+        string[] nodes,
+        bool json,
+        TimeSpan time,
+        FirecloudClientOptions options,
+        CancellationToken stop
+    )
     {
         try
         {
-            await using var client = await FirecloudClient.ConnectAsync(nodes, options);
-            var survey = await SurveyAsync(client, nodes, time);
+            await using var client = await FirecloudClient.ConnectAsync(nodes, options, stop);
+            var survey = await SurveyAsync(client, nodes, time, stop);
             var faults = ClusterChecks.FindFaults(survey.Nodes);
             if (json)
-            {
-                var all = new JsonArray([.. survey.Nodes.Select(n => ToJson(n, faults))]);
-                Console.WriteLine(all.ToJsonString(new() { WriteIndented = true }));
-            }
+                Console.WriteLine(ToJson(survey, faults).ToJsonString(new() { WriteIndented = true }));
             else
                 StatusTable.Print(survey, faults);
             return faults.Count == 0 ? ExitCodes.Done : ExitCodes.No;
@@ -59,6 +62,7 @@ internal static class StatusCommand
 
     private static async Task<int> WatchAsync(
         string[] nodes,
+        bool json,
         TimeSpan time,
         FirecloudClientOptions options,
         CancellationToken stop
@@ -66,25 +70,47 @@ internal static class StatusCommand
     {
         await using var client = FirecloudClient.Create(nodes, options);
         IReadOnlyList<string> seeds = nodes;
-        while (!stop.IsCancellationRequested)
+        try
         {
-            var survey = await SurveyAsync(client, seeds, time);
-            // The learned members keep the view complete when the named nodes fail.
-            if (survey.Members.Count > 0)
-                seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
-            AnsiConsole.Clear(); // nothing where the output is no terminal
-            StatusTable.Print(survey, ClusterChecks.FindFaults(survey.Nodes));
-            await Task.Delay(1000, stop).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+            while (true)
+            {
+                var survey = await SurveyAsync(client, seeds, time, stop);
+                // The learned members keep the view complete when the named nodes fail.
+                if (survey.Members.Count > 0)
+                    seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
+                var faults = ClusterChecks.FindFaults(survey.Nodes);
+                if (json)
+                {
+                    Console.WriteLine(ToJson(survey, faults).ToJsonString());
+                }
+                else
+                {
+                    AnsiConsole.Clear(); // does nothing if the output is not a terminal
+                    StatusTable.Print(survey, faults);
+                }
+                await Task.Delay(1000, stop);
+            }
         }
-        return ExitCodes.Done;
+        catch (OperationCanceledException) when (stop.IsCancellationRequested)
+        {
+            return ExitCodes.Done;
+        }
     }
 
     /// <summary>Collects the status of all members.</summary>
     /// <param name="client">The client.</param>
     /// <param name="nodes">The addresses to start from.</param>
     /// <param name="time">The value of --timeout, which can shorten the wait for an unresponsive node.</param>
-    public static Task<ClusterSurvey> SurveyAsync(FirecloudClient client, IReadOnlyList<string> nodes, TimeSpan time) =>
-        ClusterSurvey.RunAsync(client, nodes, time < ClusterSurvey.Timeout ? time : ClusterSurvey.Timeout, null, default);
+    /// <param name="stop">Cancels the survey.</param>
+    public static Task<ClusterSurvey> SurveyAsync(
+        FirecloudClient client,
+        IReadOnlyList<string> nodes,
+        TimeSpan time,
+        CancellationToken stop
+    ) => ClusterSurvey.RunAsync(client, nodes, time < ClusterSurvey.Timeout ? time : ClusterSurvey.Timeout, null, stop);
+
+    private static JsonArray ToJson(ClusterSurvey survey, IReadOnlyList<Finding> faults) =>
+        new([.. survey.Nodes.Select(n => ToJson(n, faults))]);
 
     private static JsonNode ToJson(Examined node, IReadOnlyList<Finding> faults)
     {

@@ -56,6 +56,24 @@ public sealed class InitCommandTests : IDisposable
     }
 
     [Fact]
+    public async Task Init_writes_all_files_when_its_output_fails()
+    {
+        const string Script = """dotnet "$0" init "$1" a b c > /dev/full""";
+        var run = await Command.RunAsync(Command.Program("bash", "-c", Script, Command.HostDll, _folder));
+        Assert.Equal((6, 9), (run.ExitCode, Directory.GetFiles(_folder, "*", SearchOption.AllDirectories).Length));
+    }
+
+    [Fact]
+    public async Task Init_leaves_no_files_when_a_later_directory_cannot_be_created()
+    {
+        // The host name is valid, but with its port it exceeds the max length of a file name.
+        var host = string.Join('.', Enumerable.Repeat(new string('x', 62), 4));
+        var run = await Command.RunAsync(Command.Host("init", _folder, "a:1", "a:2", $"{host}:12345"));
+        Assert.True(run.ExitCode == 2 && run.Errors.Contains("too long", StringComparison.Ordinal), $"{run}");
+        Assert.Empty(Directory.GetFileSystemEntries(_folder));
+    }
+
+    [Fact]
     public async Task Bash_completes_commands_and_options()
     {
         const string Complete = """

@@ -1,3 +1,6 @@
+using System.Diagnostics;
+using System.Net;
+using System.Net.Sockets;
 using System.Text.Json.Nodes;
 using Xunit;
 
@@ -42,6 +45,36 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
         var lines = result.Output.Split('\n');
         Assert.Equal([@"scan\nkey" + '\t' + @"\xff\n", @"not swapped; there is \xff\n"], lines[..2]);
         Assert.StartsWith("""{"key":"scan\nkey","valueBase64":"/wo=","version":""", lines[2], StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Restore_rejects_a_pipe()
+    {
+        var result = await cli.RunAsync("$FC backup file && $FC restore --force <(cat file)");
+        Assert.True(result.ExitCode == 2 && result.Errors.Contains("not a regular file", StringComparison.Ordinal), $"{result}");
+    }
+
+    [Fact]
+    public async Task StatusWatch_prints_one_JSON_array_per_line()
+    {
+        var result = await cli.RunAsync("$FC status --watch --json | head -n 1");
+        Assert.Equal("voting", (string)JsonNode.Parse(result.Output)![0]!["state"]!);
+    }
+
+    [Theory]
+    [InlineData("status --timeout 60000", 143)]
+    [InlineData("status --watch", 0)]
+    [InlineData("restore file", 143)]
+    public async Task Command_ends_on_a_signal_while_no_node_responds(string arguments, int code)
+    {
+        using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        using var command = cli.Start($"exec $FC {arguments} --node {silent.Client.LocalEndPoint}");
+        await silent.ReceiveAsync().WaitAsync(TimeSpan.FromSeconds(30));
+        var clock = Stopwatch.StartNew();
+        await command.SignalAsync("TERM");
+        Assert.Equal(code, await command.ExitCodeAsync());
+        // A command that ignores the signal is ended after 3 s.
+        Assert.InRange(clock.Elapsed.TotalSeconds, 0, 2.9);
     }
 
     [Fact]
