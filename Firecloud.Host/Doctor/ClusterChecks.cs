@@ -222,7 +222,7 @@ internal static class ClusterChecks
                         CultureInfo.InvariantCulture,
                         $"{100 * loss:0} % of the datagrams to {member.Address} are lost."
                     ),
-                    "Look at the network between them: cables, a full link, a wrong MTU."
+                    "The figure includes earlier outages of that member. If it keeps rising, check the cables, the link load and the MTU."
                 );
             }
         }
