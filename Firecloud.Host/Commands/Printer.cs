@@ -108,7 +108,7 @@ internal static class Printer
         if (eventName is not null)
             row["event"] = eventName;
         if (key is not null)
-            Add(Field("key", key));
+            Add(Field("key", new ReadOnlyMemory<byte>(key)));
         if (entry is not null)
         {
             Add(Field("value", entry.Value));
