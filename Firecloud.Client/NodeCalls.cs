@@ -56,7 +56,8 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
     /// <exception cref="OperationCanceledException">The call was cancelled before the command was sent.</exception>
     private async Task<AdminReply> SendCommandAsync(string node, object command, TimeSpan timeout, CancellationToken stop)
     {
-        // A dead node or a missing permission looks like a lost reply. This probe detects both before anything can change.
+        // Send a read-only request first to detect a dead node or a missing permission. After the command is sent, neither can be
+        // distinguished from a lost response.
         await AskAsync(node, AdminActor, new ConfigurationRequest(), timeout, stop).ConfigureAwait(false);
         var changesState = command is not MemberRequest { IsDryRun: true };
         object response;

@@ -130,7 +130,7 @@ public static class FirecloudBackup
         }
     }
 
-    // Every step here can change the cluster, so no failure counts as a refusal.
+    // The cluster may already have changed when this method fails, so the caller reports the outcome as unknown, not refused.
     private static async Task<BackupSummary> ApplyAsync(
         FirecloudClient client,
         string file,

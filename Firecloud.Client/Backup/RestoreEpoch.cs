@@ -48,7 +48,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
             throw new FirecloudException(e.Message, mayHaveHappened: true);
         }
 
-        // The next restore of the same data must derive its epoch from a later second.
+        // The target epoch is derived from the start time in whole seconds. Wait until that second has passed, so that the next
+        // restore of the same data starts in a later second.
         while (DateTimeOffset.UtcNow.ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
             await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
         _reached = target;
@@ -98,7 +99,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         var deleteIfAbsent = Operation.CompareAndSet(EntryVersion.None, value: null);
         for (var clock = Stopwatch.StartNew(); ; )
         {
-            // A key that is shortened to a small limit may exist. The condition then leaves it unchanged.
+            // If the key is truncated to fit the key size limit, it may match an existing key. The write's condition then
+            // leaves that key unchanged.
             var name = $"firecloud restore {Guid.NewGuid():n}";
             var key = name[Math.Max(0, name.Length - limits.Key)..];
             var result = await client.RunAsync(key, deleteIfAbsent, RequestTimeout, cancellationToken).ConfigureAwait(false);

@@ -106,7 +106,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             // Firecloud's own keys belong to the cluster, not to its data.
             if (ReservedKeys.Contains(key.Key))
                 continue;
-            // A restore restarts every lease, so the owner must confirm that an overdue one has not expired.
+            // A restore restarts every lease, which would revive an expired key. If a lease appears expired by the local clock,
+            // the key is therefore read again from the shard's owner.
             var isFinal = key.IsDecided && (key.LeaseMs == 0 || key.ExpiresAt > nowMs);
             if (isFinal && (key.Value is not null || !withValues))
             {

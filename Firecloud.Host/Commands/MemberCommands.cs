@@ -173,7 +173,7 @@ internal static class MemberCommands
             );
         if (!json)
             PrintSteps(reply.Message);
-        // The named nodes may be the ones that leave, so the members after the change are polled as well.
+        // The change may remove the nodes that the user specified, so the members of the new configuration are polled too.
         var members = (committed.Goal ?? committed.Configuration).Members.Where(m => m != Member.Nobody).Select(m => $"{m}");
         var final = await ChangeTracker.WaitAsync(
             client,
@@ -194,12 +194,12 @@ internal static class MemberCommands
         }
         catch (IOException)
         {
-            // Exit code 6 (output failed) implies that the change completed, so the command keeps waiting. The same error occurs
-            // again when the result is printed.
+            // Ignore the error and keep waiting for the membership change, because exit code 6 (output failed) implies that the
+            // change completed. The error occurs again, and is reported, when the result is printed.
         }
     }
 
-    // Every new epoch interrupts serving for a moment, so a short outage is retried.
+    // Nodes briefly stop serving requests at every epoch change, so the search is retried until the timeout.
     private static async Task<NodeStatus> FindServingAsync(FirecloudClient client, string[] nodes, CancellationToken stop)
     {
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryInterval, stop))

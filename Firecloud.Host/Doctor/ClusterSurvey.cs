@@ -5,8 +5,8 @@ using Firecloud.Transport;
 
 namespace Firecloud.Host.Doctor;
 
-/// <summary>The statuses of all members of a cluster, collected by following the membership from some named nodes.</summary>
-/// <param name="Nodes">The members in slot order, followed by the named nodes that are not members.</param>
+/// <summary>The statuses of all members of a cluster, discovered from the member lists of the specified nodes.</summary>
+/// <param name="Nodes">The members in slot order, followed by the specified nodes that are not members.</param>
 /// <param name="Members">The newest membership that a node reported; empty if no node responded.</param>
 internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyList<MemberStatus> Members)
 {
@@ -21,11 +21,14 @@ internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyLis
     /// <summary>The statuses of the nodes that responded.</summary>
     public IEnumerable<NodeStatus> Statuses => Nodes.Select(n => n.Status).OfType<NodeStatus>();
 
-    /// <summary>Requests the status of the named nodes and, concurrently, of every member that a response lists.</summary>
+    /// <summary>Requests the status of the specified nodes and, concurrently, of every member listed in a response.</summary>
     /// <param name="client">The client.</param>
-    /// <param name="named">The addresses to start from.</param>
+    /// <param name="named">The addresses of the nodes to query first.</param>
     /// <param name="timeout">The time that one node has to respond.</param>
-    /// <param name="isSufficient">Ends the survey at the first matching status; pending nodes then have no status.</param>
+    /// <param name="isSufficient">
+    /// An optional predicate. The survey ends at the first status that satisfies it, without the statuses of nodes that have
+    /// not yet responded.
+    /// </param>
     /// <param name="stop">Cancels the survey.</param>
     public static async Task<ClusterSurvey> RunAsync(
         FirecloudClient client,
@@ -55,7 +58,7 @@ internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyLis
         return From(named, results);
     }
 
-    /// <summary>Selects the named nodes and the current members, without former members that a stale node lists.</summary>
+    /// <summary>Selects the specified nodes and the current members, omitting former members listed by stale nodes.</summary>
     /// <param name="named">The addresses that the survey started from.</param>
     /// <param name="results">The results for all addresses that were contacted.</param>
     public static ClusterSurvey From(IReadOnlyList<string> named, IReadOnlyList<Examined> results)

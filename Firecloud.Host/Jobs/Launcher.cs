@@ -23,7 +23,8 @@ internal static class Launcher
     private const short NewGroupAndDefaultSignals = 2 | 4; // POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF
     private const int OpaqueLength = 64; // 512 bytes hold each of the opaque C structures
 
-    // The runtime ignores SIGPIPE, and glibc's posix_spawn ignores its two internal signals unless they are listed.
+    // Signals that are always reset to their default action in the child. The child would otherwise ignore them: the .NET runtime
+    // sets SIGPIPE to SIG_IGN, and glibc's posix_spawn does the same for its internal signals 32 and 33.
     private static readonly int[] AlwaysDefault = [Libc.SigPipe, 32, 33];
 
     /// <summary>Resolves a program name through PATH. A name that contains a slash is used as it is.</summary>

@@ -188,7 +188,7 @@ public sealed class BackupFileTests : IDisposable
         Assert.Equal(Format2, Convert.ToHexString(File.ReadAllBytes(Write(GoldenRecords(30_000)))));
 
     [Fact]
-    public void Verify_rejects_a_lease_that_no_cluster_accepts()
+    public void Verify_rejects_a_lease_longer_than_the_maximum()
     {
         var bytes = File.ReadAllBytes(Write(GoldenRecords(Operation.MostLeaseMs + 1)));
         Assert.Contains($"the max is {Operation.MostLeaseMs} ms", AssertRefused(bytes), StringComparison.Ordinal);

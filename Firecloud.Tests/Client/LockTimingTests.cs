@@ -63,7 +63,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task TryLock_counts_the_lease_from_the_renewal_that_confirmed_an_unknown_attempt()
+    public async Task TryLock_measures_the_lease_from_the_renewal_when_the_first_outcome_was_unknown()
     {
         var locking = _node.Client.TryLockAsync("k", Once);
         await _node.RespondAsync(Unknown, 9.5);
@@ -74,7 +74,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
-    public async Task TryLock_returns_unknown_while_an_unknown_attempt_may_still_take_the_lock(bool isRenewalRefused)
+    public async Task TryLock_returns_unknown_while_an_unconfirmed_attempt_may_still_acquire_the_lock(bool isRenewalRefused)
     {
         var locking = _node.Client.TryLockAsync("k", Once);
         await _node.RespondAsync(Unknown);

@@ -13,7 +13,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Commands;
 
-/// <summary>A change is done only when its goal is reached, refused only when nothing changed, and otherwise unknown.</summary>
+/// <summary>
+/// Checks the outcome that a command reports when it changes the cluster: done only if the requested state was reached, refused
+/// only if nothing changed, and unknown otherwise.
+/// </summary>
 [Trait("Needs", "nodes")]
 public sealed class ChangeOutcomeTests : IDisposable
 {
@@ -23,7 +26,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     public void Dispose() => Environment.ExitCode = 0;
 
     [Fact]
-    public async Task MemberRemove_exits_0_when_the_named_node_is_the_removed_member()
+    public async Task MemberRemove_exits_0_when_it_is_sent_to_the_member_being_removed()
     {
         await using var cluster = await TestCluster.StartAsync();
         var run = await Command.RunAsync(Command.Host("member", "remove", cluster.NameOf(3), "--node", cluster.NameOf(3)));

@@ -5,12 +5,12 @@ using Xunit;
 
 namespace Firecloud.Tests.Doctor;
 
-/// <summary>The tools that report health examine all members, whichever node is named.</summary>
+/// <summary>Checks that the health tools examine all members, regardless of which node the user specifies.</summary>
 [Trait("Needs", "nodes")]
 public sealed class ClusterHealthTests
 {
     [Fact]
-    public async Task Health_tools_report_a_dead_master_when_only_a_live_node_is_named()
+    public async Task Health_tools_report_a_dead_master_when_only_a_live_node_is_specified()
     {
         await using var cluster = await TestCluster.StartAsync(settings: "firecloud.resp.listen = \"127.0.0.1:0\"");
         await cluster.CrashAsync(0);

@@ -12,7 +12,8 @@ public sealed class WatchCompletenessTests
 
     private readonly HubBench _bench = new(Rules.Protocol);
 
-    // A gap is required even if the responses are complete, because each member may accept the same write during its own hole.
+    // A gap must be reported even if the responses are complete, because the same write may be in the part of each member's log
+    // that was lost to the overflow.
     [Theory]
     [InlineData(false, 5)]
     [InlineData(true, 5)]
@@ -77,7 +78,7 @@ public sealed class WatchCompletenessTests
     }
 
     [Fact]
-    public void WatchHub_reads_again_when_the_result_of_an_early_read_arrives_late()
+    public void WatchHub_reads_a_key_again_when_a_delayed_read_finds_it_absent()
     {
         var begun = _bench.Begin();
         _bench.Answer(1, log: 11, after: 0, ageMs: 60_000, FirstWrite);

@@ -139,7 +139,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
 
         private static TaskCompletionSource<string?> NewAttempt() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-#pragma warning disable CA1031 // No failure may end the loop, because the followers would miss changes silently.
+#pragma warning disable CA1031 // Catch all exceptions: if the loop ended, subscribed clients would silently miss changes.
         // The loop runs while the watch has followers. It reports each failure as a gap and restarts the watch.
         private async Task RunAsync(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stop)
         {
