@@ -58,7 +58,9 @@ public static class FirecloudHosting
     /// <exception cref="ConfigurationException">Nobody said where the nodes are.</exception>
     public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Of(system).Client;
 
-    // The node's configuration contains the default (no secrets), which takes precedence over the application's other HOCON.
+    // Throws if secrets are configured outside WithFirecloudNode, where they would be ignored. The node's configuration includes
+    // the default value (no secrets) and takes precedence over the application's other HOCON, so the node would otherwise start
+    // without the secrets.
     private static void RejectHiddenSecrets(Config config)
     {
         const string Path = $"{UdpSettings.Section}.secrets";

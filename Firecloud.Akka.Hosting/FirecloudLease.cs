@@ -61,7 +61,8 @@ public sealed class FirecloudLease : Lease, IDisposable
             if (held is null)
                 return false;
             _wanted = null;
-            // The full fence ensures that a concurrent Dispose sees the lock, or that this call sees the disposal.
+            // Publish the lock with a full memory fence before checking for disposal. Either a concurrent Dispose then sees the
+            // lock and abandons it, or this call sees the disposal and releases the lock.
             Interlocked.Exchange(ref _held, held);
             if (Volatile.Read(ref _isDisposed))
             {
@@ -84,7 +85,8 @@ public sealed class FirecloudLease : Lease, IDisposable
         await _oneAtATime.WaitAsync().ConfigureAwait(false);
         try
         {
-            // The next attempt uses a new name, so that a late release cannot remove its lease.
+            // Release any lease that an unconfirmed attempt may have acquired, and discard that attempt's holder name. The next
+            // attempt generates a new name, so that a delayed release request cannot remove the lease that it acquires.
             _wanted?.Forget(_client);
             _wanted = null;
             if (Interlocked.Exchange(ref _held, null) is { } held)
@@ -106,7 +108,7 @@ public sealed class FirecloudLease : Lease, IDisposable
     /// </summary>
     public void Dispose()
     {
-        // The semaphore holds no handle, and calls in flight still use it.
+        // The semaphore is deliberately not disposed, because calls in flight still use it and it holds no wait handle.
         Interlocked.Exchange(ref _isDisposed, true);
         Volatile.Read(ref _held)?.Abandon();
     }

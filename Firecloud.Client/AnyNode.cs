@@ -12,7 +12,8 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
 
-    private readonly HashSet<string> _failed = []; // in the current pass over the members
+    // The nodes that have failed during the current pass over the members.
+    private readonly HashSet<string> _failed = [];
     private string? _node;
 
     /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
@@ -54,7 +55,8 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
         throw new FirecloudException("The client was closed.");
     }
 
-    // The members are read again for every attempt, so that a long-running watch follows membership changes.
+    // Selects the node for the next attempt. The member list is read again each time, so that a long-running watch follows
+    // membership changes.
     private async Task<string> PickAsync(object request, CancellationToken stop)
     {
         var (nodes, limits) = await client.Nodes.MembershipAsync(answerTime, stop).ConfigureAwait(false);

@@ -314,7 +314,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _publish(Membership.Of(MembersByHealth().Select(m => _configuration!.Members[m]), _sizes));
     }
 
-    // Each client breaks ties differently, which spreads watches and scans over the members.
+    // Orders the members so that serving and unsuspected ones come first. Ties are broken by a hash of the client ID, so that
+    // different clients send their watches and scans to different members.
     private IEnumerable<int> MembersByHealth() =>
         Enumerable
             .Range(0, _nodes.Length)
@@ -343,10 +344,12 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             return;
         }
         var isDue = ++_greetings % AskAllEvery == 0;
-        // An idle client sees no ballots, so it polls one member at a time to learn of added members.
+        // A client normally learns of a new epoch from the ballots in responses, but an idle client receives none. Send a
+        // periodic heartbeat to one member at a time, so that an idle client also discovers added members.
         if (isDue)
             Greet(_nodes[_greetings / AskAllEvery % _nodes.Length]);
-        // An unreachable member may have been removed, which only the other members can report.
+        // While any member is not serving, periodically send a heartbeat to all members. That member may have been removed from
+        // the cluster, and only the other members can report the removal.
         var isAnyAway = Serving != _configuration!.Votes.AllMembers && isDue;
         var isBehind = isAnyAway || _askedAfterEpoch > _configuration.Epoch;
         for (var member = 0; member < _nodes.Length; member++)

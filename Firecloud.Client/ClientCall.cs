@@ -5,9 +5,9 @@ namespace Firecloud.Client;
 
 /// <summary>A request of this client.</summary>
 /// <remarks>
-/// Any thread may complete a call, for example when the client closes. This class alone decides whether to report Refused: a
-/// call that is refused before it was sent is never sent, and a write that was sent is refused only if its gateway confirms
-/// that no attempt was applied. Every other refusal of a write becomes Unknown.
+/// Any thread may complete a call, for example when the client closes. To keep such races from producing a false Refused result,
+/// this class enforces two rules. A call that is refused before it is sent is never sent. A write that was sent is reported as
+/// Refused only if its gateway confirms that no attempt was applied; otherwise it is reported as Unknown.
 /// </remarks>
 internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
 {

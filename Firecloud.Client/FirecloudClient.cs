@@ -152,7 +152,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     )
     {
         var result = await RunAsync(key, Renew, timeout, cancellationToken).ConfigureAwait(false);
-        // A separate read is needed if later writes have replaced the result, or if the disks are too full for a renewal.
+        // The renewal normally returns the value. Fall back to a separate read if the renewal's result no longer includes the
+        // value because later writes replaced it, or if the renewal was refused because the disks are full.
         if (result is not ({ Kind: ResultKind.Done, ValueKnown: false } or { Reason: RefusalReason.DiskFull }))
             return Answers.ToEntry(result);
         var read = await GetAsync(key, timeout, cancellationToken).ConfigureAwait(false);
@@ -482,7 +483,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
             await _store.DisposeAsync().ConfigureAwait(false);
     }
 
-    // ClientCall reports Unknown instead of this refusal for writes that were already sent.
+    // Completes all pending calls as refused. ClientCall converts the result to Unknown for writes that were already sent.
     private void AbortPendingCalls()
     {
         _closed = true;

@@ -138,7 +138,8 @@ public sealed class FirecloudLock : IAsyncDisposable
         _client.Watches.LockPlaces.Release();
     }
 
-    // The lease runs from the time a request was sent, so the next renewal is scheduled from that time too.
+    // Renews the lock periodically. The client measures the lease from the time at which it sent the last request, so each
+    // renewal is scheduled from that time rather than from the arrival of the response.
     private async Task RenewAsync(long sentAt)
     {
         var interval = _key.RenewEvery;

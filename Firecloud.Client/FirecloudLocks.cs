@@ -51,8 +51,8 @@ public static class FirecloudLocks
     /// <param name="options">How long it lasts, and how long to wait.</param>
     /// <param name="cancellationToken">Stops waiting. The result is Unknown if an attempt may have taken the lock.</param>
     /// <returns>
-    /// The lock, with at least half of its lease left, or null if it has another holder. After Unknown the caller does not hold
-    /// the lock, but other callers may have to wait until the client has released it or the lease has ended.
+    /// The lock, with at least half of its lease left, or null if it has another holder. If the result is Unknown, the caller
+    /// does not hold the lock, but other callers may have to wait until the client has released it or the lease has ended.
     /// </returns>
     public static async Task<Answer<FirecloudLock?>> TryLockAsync(
         this FirecloudClient client,

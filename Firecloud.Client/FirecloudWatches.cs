@@ -71,7 +71,8 @@ public static class FirecloudWatches
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
     private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4); // a node says something within three seconds
 
-    // This token has no log positions, so a caller that stops during a listing, before Current, receives a gap when it resumes.
+    // The resume token of gap events and of the events that list existing keys. It contains no log positions, so a caller that
+    // resumes from the middle of a listing (before the Current event) receives a gap instead of silently missing keys.
     private static readonly string GapToken = WatchTokens.Print(new WatchToken([]));
 
     /// <summary>
@@ -114,7 +115,8 @@ public static class FirecloudWatches
         [EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        // The linked token cancels the step that is still in flight when a stall ends the watch.
+        // When the enumeration ends, for example because OnStall throws, this linked token cancels any request that is still in
+        // flight.
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
         try
         {

@@ -16,7 +16,7 @@ internal interface IStore : IAsyncDisposable
 
     void Cancel(PendingRequest request);
 
-    /// <summary>The nodes that are known now.</summary>
+    /// <summary>The nodes that the client currently knows.</summary>
     Membership Membership { get; }
 
     /// <summary>Operations submitted from now on get versions above this one.</summary>

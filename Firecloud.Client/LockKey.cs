@@ -60,7 +60,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                     + $"half of its lease of {Lease.TotalMilliseconds:0} ms. Try again, or use a longer lease."
             );
         }
-        // Unless another holder has the lock, an earlier attempt may have taken it or may still take it.
+        // If an earlier attempt is unconfirmed, it may have acquired the lock or may still acquire it. The result is then
+        // Unknown, unless the response shows that another holder has the lock.
         var hasOtherHolder = result.Value is { } value && !value.AsSpan().SequenceEqual(holder);
         return _isDoubtful && result.Kind == ResultKind.Done && !hasOtherHolder
             ? Unconfirmed("it is not confirmed")
@@ -103,7 +104,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
                 continue; // a renewal
             // What is told may be from before the lock was taken: only a get says what is now.
             var now = await client.RunAsync(key, Operation.Get, Patience, stop).ConfigureAwait(false);
-            // The watch reports a removal only once, so a failed read must be retried.
+            // Retry the read until it succeeds. The watch reports the removal of the lock key only once, so giving up here would
+            // leave the loss of the lock undetected by the watch.
             while (now.Kind != ResultKind.Done && client.IsOpen)
             {
                 await Task.Delay(RetryDelay, stop).ConfigureAwait(false);

@@ -3,13 +3,16 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>Detects that one watch has stalled, and reports the stall to its owner, the log and the health check.</summary>
+/// <summary>
+/// Detects when a watch has stalled, and reports the stall to the watch's callback, the log and the health check.
+/// </summary>
 /// <param name="client">The client of the watch.</param>
 /// <param name="watch">The watched key or prefix.</param>
 /// <param name="onStall">See <see cref="WatchOptions.OnStall"/>.</param>
 internal sealed class StallMonitor(FirecloudClient client, WatchQuestion watch, Action<string>? onStall)
 {
-    // This leaves time for one failover: 4 s to detect a dead node, and about 1 s to resume at the next one.
+    // The timeout is long enough that a single failover is not reported as a stall: it takes 4 s to detect a dead node and about
+    // 1 s to resume at the next node.
     private static readonly TimeSpan StallTimeout = TimeSpan.FromSeconds(6);
 
     /// <summary>Waits for a step of the watch that depends on the cluster.</summary>

@@ -65,8 +65,8 @@ public readonly record struct StoreValue(byte[] Bytes)
 
     /// <summary>Converts bytes to an optional value.</summary>
     /// <exception cref="ArgumentException">
-    /// The memory is the default value. C# compiles the null in <c>condition ? null : memory</c> to that value, so it could mean
-    /// either "no value" or "an empty value".
+    /// <paramref name="bytes"/> is <c>default</c>. That value is ambiguous between "no value" and "an empty value", because C#
+    /// converts the null in <c>condition ? null : memory</c> to it.
     /// </exception>
     public static implicit operator StoreValue?(ReadOnlyMemory<byte> bytes) => FromUnambiguous(bytes);
 

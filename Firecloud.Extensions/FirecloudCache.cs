@@ -41,7 +41,7 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         var end = options.AbsoluteExpirationRelativeToNow is { } life ? now + life : options.AbsoluteExpiration;
         if (end <= now)
             throw new ArgumentOutOfRangeException(nameof(options), end, "The entry would have expired already.");
-        // A sliding expiration has no effect if the absolute expiration comes first.
+        // Ignore the sliding expiration if the absolute expiration comes first, because the sliding one could never take effect.
         var sliding = end - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
         var (slides, head) = (sliding is not null && end is not null, 1);
         var bytes = new byte[(slides ? EndSize : 0) + 1 + value.Length];
@@ -101,7 +101,8 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         };
         if (headerSize == 1 || !IsOver(entry.Value.Span[1..]))
             return entry.Value[headerSize..];
-        // The expired record is deleted, because reads would keep renewing it. If the delete fails, the next read retries it.
+        // The absolute expiration has passed, so delete the entry. Otherwise each read would renew its sliding expiration and
+        // keep it stored. If the delete fails, the next read retries it.
         _ = await client.CompareAndSetAsync(prefix + key, entry.Version, null, cancellationToken: token).ConfigureAwait(false);
         return null;
     }

@@ -36,7 +36,8 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
         {
             if (_client is null)
             {
-                // Invalid options throw here, so that the application does not silently run without its settings.
+                // Create the client here rather than in the background task, so that invalid options throw to the caller.
+                // Otherwise the application would silently run without its settings.
                 var (client, stop) = (options.Connect(null), _ends.Token);
                 _client = client;
                 _ = Task.Run(() => WatchAsync(client, stop), CancellationToken.None);
@@ -67,7 +68,8 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
 
         private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
-            // Keys are case-sensitive but settings are not. If several keys name one setting, the key received last wins.
+            // Firecloud keys are case-sensitive, but .NET configuration keys are not. Keep the keys in the order of arrival, so
+            // that the key received last wins if several keys differ only in case.
             var (data, isWhole) = (new OrderedDictionary<string, string?>(StringComparer.Ordinal), false);
             try
             {

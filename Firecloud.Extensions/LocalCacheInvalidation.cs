@@ -18,14 +18,16 @@ internal sealed class LocalCacheInvalidation(FirecloudClient client, IMemoryCach
 
     protected override async Task ExecuteAsync(CancellationToken stoppingToken)
     {
-        // Other instances may change any entry while the watch is stalled.
+        // Clear the local cache while the watch is stalled, because other instances may change entries without this instance
+        // being notified.
         var options = new WatchOptions { OnlyChanges = true, OnStall = _ => _memory.Clear() };
         await foreach (var told in client.WatchAsync(prefix, options, stoppingToken))
         {
             if (told.Key.Bytes is not null)
                 _memory.Remove(told.Key.Text[prefix.Length..]);
             else if (told.Kind == WatchEventKind.Current)
-                _memory.Clear(); // entries may have changed before the watch was established, or during a gap
+                // Clear the local cache, because entries may have changed before the watch was established or during a gap.
+                _memory.Clear();
         }
     }
 }

@@ -35,19 +35,21 @@ catch (BadInputException e)
     return ExitCodes.BadInput;
 }
 
-// The library's exception handler returns 1, which means a negative result here.
-// Its signal handler would end the process after 2 s.
+// Disable System.CommandLine's exception handler, because it returns exit code 1, which this program reserves for a negative
+// result. Disable its signal handler too, because that handler would end the process 2 s after a signal.
 var invocation = new InvocationConfiguration { EnableDefaultExceptionHandler = false, ProcessTerminationTimeout = null };
 var isNode = parsed.CommandResult.Command == root;
 
-// The lock command creates no files, and its child must inherit the caller's umask.
+// Restrict the umask for every command except lock. The lock command creates no files, and the program that it runs must inherit
+// the caller's umask.
 if (parsed.CommandResult.Command.Name != LockCommand.Name)
     PrivateFiles.Begin();
 if (!isNode)
     StandardOutput.Use();
 try
 {
-    // A node handles signals itself. A synchronous command does not contact the cluster, so a signal simply ends it.
+    // Only asynchronous client commands need Interruption to handle signals. A node installs its own handlers, and a synchronous
+    // command does not contact the cluster, so a signal can safely terminate it.
     return isNode || parsed.Action is SynchronousCommandLineAction
         ? await parsed.InvokeAsync(invocation)
         : await Interruption.RunAsync(stop => parsed.InvokeAsync(invocation, stop));

@@ -255,8 +255,9 @@ internal class Rules
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
 
     /// <summary>
-    /// An undecided lease of an earlier ballot counts from the time at which this owner adopts it, also after cache eviction
-    /// (adoptedlease). A deposed owner may have written it long after the takeover.
+    /// When an owner adopts a leased record of an earlier ballot that is not known to be chosen, it measures the lease from the
+    /// time of adoption, even if the key is later evicted from its cache. The time of the takeover would be too early, because a
+    /// deposed owner may have written the record long afterwards. The mutant "adoptedlease" disables this rule.
     /// </summary>
     public virtual bool TracksAdoptedLeases => true;
 
@@ -295,18 +296,20 @@ internal class Rules
     public virtual bool MayGoOn(Votes votes, uint followed) => IsQuorum(votes, followed);
 
     /// <summary>
-    /// A member with a hole (log entries lost since the watchers started) does not count towards the watch quorum until the next
-    /// gap (coveredhole). Following the other members is no substitute, because each of them can accept the same write later,
-    /// during a hole of its own.
+    /// Decides whether a member still counts towards the watch quorum after a hole in its log, that is, after entries were lost
+    /// before the hub read them. Unless the hole is harmless, the member does not count until the watchers have received a gap
+    /// and read their keys again. The logs of the other members cannot make up for the hole, because each of those members may
+    /// accept the same write later, during a hole of its own. The mutant "coveredhole" disables this rule.
     /// </summary>
-    /// <param name="isHarmless">All lost entries are older than the start of every watcher.</param>
+    /// <param name="isHarmless">True if all lost entries are older than the start of every watcher.</param>
     /// <param name="votes">The votes of the members.</param>
     /// <param name="counting">The members that counted before this hole. Bit i is member i.</param>
     public virtual bool CountsAfterHole(bool isHarmless, Votes votes, uint counting) => isHarmless;
 
     /// <summary>
-    /// The version up to which new log entries of a key are ignored. It excludes a version for which the hub only stopped
-    /// polling, because that write can be chosen at any later time (latefirstwrite).
+    /// Returns the version up to which the hub ignores new log entries of a key. A version that the hub stopped polling for
+    /// without seeing it chosen is not ignored, because that write can still be chosen at any later time. The mutant
+    /// "latefirstwrite" disables this rule.
     /// </summary>
     public virtual EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) => chosen;
 

@@ -48,7 +48,8 @@ internal static class HoconText
                         $"{rest[..Math.Min(rest.Length, Length(rest, "}") + 1)]} is not known here: neither optional substitutions nor variables of the "
                             + "environment are. Write the value, or ${path} for that of another setting."
                     );
-                // Akka's parser does not advance past these characters in a list, and loops until it runs out of memory.
+                // Reject these characters when they appear unquoted in a list. Akka's parser does not advance past them there,
+                // and loops until it runs out of memory.
                 case '$' when !rest.StartsWith("${") && open.TryPeek(out var list) && list.Closing == ']':
                 case ':'
                 or '='

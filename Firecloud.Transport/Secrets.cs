@@ -53,7 +53,8 @@ internal static class Secrets
         var clients = Clients(section);
         if (acceptsDerived && clients.Count > 0)
         {
-            // The settings exclude each other so that removing an entry from client-secrets can never admit anyone.
+            // Reject the combination, so that a secret is never accepted as a side effect of removing an entry from
+            // client-secrets.
             throw new ConfigurationException(
                 $"{UdpSettings.Section}.derived-client-secret = on cannot be combined with client-secrets. Set it to off. "
                     + "If clients still use the derived secret, add the output of firecloud client-secret to client-secrets."

@@ -6,8 +6,9 @@ namespace Firecloud.Transport;
 
 /// <summary>Checks that each setting has the same shape (section, list or single value) as its default.</summary>
 /// <remarks>
-/// Akka's getters convert silently: a string read as a list is an empty list, and a list read as a string is null. For a
-/// security setting, that means "off". The settings readers check the content of single values, such as numbers and ranges.
+/// Akka's getters convert silently: a string read as a list yields an empty list, and a list read as a string yields null. Either
+/// result would silently disable a security setting. This class checks only the shape; the code that reads a setting validates
+/// its content, such as number formats and ranges.
 /// </remarks>
 internal static class SettingTypes
 {
@@ -77,7 +78,8 @@ internal static class SettingTypes
         }
     }
 
-    // Named clients are the only list items that are objects.
+    // A list item must be a single value. The only exception is client-secrets, whose items may be objects with a name and a
+    // secret.
     private static bool IsValidItem(HoconValue item, string path) =>
         ShapeOf(item) == Shape.Scalar
         || (ShapeOf(item) == Shape.Section && path.EndsWith(".client-secrets", StringComparison.Ordinal));
@@ -109,7 +111,8 @@ internal static class SettingTypes
 
     private static bool IsWhitespace(IHoconElement element) => element is HoconLiteral l && string.IsNullOrWhiteSpace(l.Value);
 
-    // A cyclic substitution stays unresolved, which makes the shape of its value Mixed.
+    // Returns the elements of a value with its substitutions expanded. The depth limit leaves a cyclic substitution unexpanded,
+    // so that the value is classified as Shape.Mixed instead of causing infinite recursion.
     private static IEnumerable<IHoconElement> Elements(HoconValue value, int depth = 0) =>
         value.Values.SelectMany(element =>
             element is HoconSubstitution { ResolvedValue: { } resolved } && depth < MaxSubstitutionDepth

@@ -90,7 +90,7 @@ internal sealed class UdpSettings
         };
         foreach (var key in (string[])["client-paths", "client-serializers"])
         {
-            // An empty list would give clients the access of members.
+            // Reject an empty list, because it disables the restriction and would give clients the same access as members.
             if (Ring is { Clients.Count: > 0 } && Strings(key).Count == 0)
                 throw Bad(key, "[]", "must not be empty when client secrets are accepted; list what clients may use");
         }

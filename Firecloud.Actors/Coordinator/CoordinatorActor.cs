@@ -279,7 +279,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             ? SizeViolation(request.Key, request.Operation)
             : _node.Settings.Limits.Violation(request.Key, request.Operation.Value?.Length ?? 0);
 
-    // The membership record is exempt. Otherwise small limits would block every membership change and every restore.
+    // The key that stores the membership record is exempt from the size limits. Otherwise, small limits would reject writes of
+    // that record, which would block every membership change and every restore.
     private string? SizeViolation(Key key, Operation operation) =>
         key == ConfigurationRecord.Key ? null : _node.Settings.Limits.Violation(key.Length, operation.Value?.Length ?? 0);
 

@@ -23,7 +23,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     private const int TickMs = 50;
     private const int IdleTickMs = 1000;
 
-    // The command is still queued after the timeout, so it may take effect later.
+    // The reply to a command that timed out. It reports an unknown outcome, because the command is still queued and may take
+    // effect later.
     private static readonly AdminReply TimedOut = new(
         false,
         "The node did not complete the command in time; see firecloud status."
@@ -131,7 +132,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         }
     }
 
-    // Dead letters do not count as a local sender, because a remote message without a sender appears to come from them.
+    // Local actors may always send admin commands. The dead-letter actor is not treated as local, because Akka reports it as the
+    // sender of a remote message that has no sender.
     private bool MayAdminister(IActorRef sender)
     {
         if (sender.Path.Address == Self.Path.Address && !sender.Equals(Context.System.DeadLetters))

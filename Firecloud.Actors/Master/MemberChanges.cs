@@ -93,7 +93,8 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
         Send();
     }
 
-    // Planning has no side effects, so a request that leads to an invalid configuration is refused and does not stop the node.
+    // Planning throws ArgumentException if the request would produce an invalid configuration. Because planning has no side
+    // effects, it is safe to catch the exception and refuse the request instead of letting the exception stop the node.
     private PlannedChange Plan(ConfigurationRecord record, MemberRequest request)
     {
         try
@@ -106,7 +107,8 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
         }
     }
 
-    // Members are compared and printed as text, so each address must have exactly one spelling.
+    // Rejects an address that is not in canonical form. Member addresses are compared and printed as text, so two spellings of
+    // one address would be treated as two different members.
     private static string? ValidateAddress(MemberRequest request) =>
         request.Order is MemberOrder.Add or MemberOrder.Replace or MemberOrder.Move && !HostPort.IsCanonical(request.Address)
             ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IPv4 address "

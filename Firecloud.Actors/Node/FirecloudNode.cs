@@ -84,7 +84,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var provider = ConfigurationFactory.ParseString(
             $"akka.actor.provider = {(settings.JoinsCluster ? "cluster" : "remote")}"
         );
-        // An explicit user list requires a login even when it is empty, so that removing the last user grants no access.
+        // If the configuration sets a user list, anonymous access defaults to none. This applies to an empty list too, so that
+        // removing the last user does not open the node to anonymous clients.
         var isAuto = SettingTypes.Find(user, "firecloud.anonymous-access")?.GetString() is null or "auto";
         if (isAuto && SettingTypes.Find(user, "firecloud.resp.users") is not null)
             user = ConfigurationFactory.ParseString("firecloud.anonymous-access = none").WithFallback(user);
@@ -154,8 +155,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     }
 
     /// <summary>Runs the startup checks on the data directory without changing it.</summary>
-    /// <exception cref="StoreRefusedException">A start would fail.</exception>
-    /// <exception cref="DamagedStoreException">A start would move the store aside.</exception>
+    /// <exception cref="StoreRefusedException">The node would refuse to start with this data directory.</exception>
+    /// <exception cref="DamagedStoreException">The store is corrupt, and the node would move it aside at startup.</exception>
     internal static void InspectStore(NodeSettings settings)
     {
         var stored = RocksFolder.Inspect(settings.Storage.OptionsFor(settings.Self, settings.Configuration));

@@ -64,7 +64,10 @@ internal sealed record Principal(string Name, AccessLevel Level, IReadOnlyList<b
     public bool MayNameAnyWith(byte[] prefix) =>
         MayName(prefix) || Prefixes.Any(own => own.AsSpan().StartsWith(prefix) && MayName(own));
 
-    /// <summary>Returns the same principal without the right to administer, which always requires the password.</summary>
+    /// <summary>
+    /// Returns this principal with its level capped at Write, for logins without a password. Admin access always requires the
+    /// password.
+    /// </summary>
     public Principal WithoutAdmin() => Level == AccessLevel.Admin ? this with { Level = AccessLevel.Write } : this;
 }
 
@@ -83,7 +86,7 @@ internal sealed class AccessPolicy
 
     /// <param name="anonymous">The value of <c>anonymous-access</c>, or null for auto.</param>
     /// <param name="kv739">The value of <c>kv739</c>, or null for auto.</param>
-    /// <param name="hasSecret">True if the members have a secret.</param>
+    /// <param name="hasSecret">True if a shared secret is configured for the cluster members.</param>
     /// <param name="resp">The settings with the users and the client CA.</param>
     public AccessPolicy(AccessLevel? anonymous, bool? kv739, bool hasSecret, RespSettings resp)
     {
@@ -102,7 +105,10 @@ internal sealed class AccessPolicy
     /// <summary>The principal of a RESP or HTTP client that has not logged in.</summary>
     public Principal Anonymous { get; }
 
-    /// <summary>The principal of kv739 datagrams, which cannot carry a credential. Null if that listener is off.</summary>
+    /// <summary>
+    /// The principal of clients that use the kv739 text protocol, whose datagrams cannot carry a credential. Null if the kv739
+    /// listener is disabled.
+    /// </summary>
     public Principal? TextClient { get; }
 
     /// <summary>Decides whether a client may perform an action.</summary>
@@ -127,7 +133,10 @@ internal sealed class AccessPolicy
         return AccessDecision.KeyForbidden;
     }
 
-    /// <summary>Returns the principal of a UDP peer. Without a secret, peers cannot be distinguished from members.</summary>
+    /// <summary>
+    /// Returns the principal of a UDP peer. If the cluster has no secret, peers cannot be authenticated, so every peer is treated
+    /// as a member.
+    /// </summary>
     /// <param name="peer">The identity that the peer has proved, or null if it has no session.</param>
     public Principal? ForPeer(PeerIdentity? peer) =>
         !_hasSecret || peer is { Client: null } ? Member

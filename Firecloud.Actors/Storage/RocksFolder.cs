@@ -73,9 +73,9 @@ internal sealed class RocksFolder : IDisposable
     }
 
     /// <summary>Checks whether a store can be opened, without writing to its directory.</summary>
-    /// <returns>The stored membership and the store's identity; null if a start would begin with an empty store.</returns>
-    /// <exception cref="StoreRefusedException">A start would fail.</exception>
-    /// <exception cref="DamagedStoreException">A start would move the store aside.</exception>
+    /// <returns>The stored membership and the store's identity, or null if the node would start with an empty store.</returns>
+    /// <exception cref="StoreRefusedException">The node would refuse to start with this data directory.</exception>
+    /// <exception cref="DamagedStoreException">The store is corrupt, and the node would move it aside at startup.</exception>
     public static (ConfigurationRecord? Record, StoreIdentity Identity)? Inspect(RocksStoreOptions options)
     {
         options.Check();
@@ -94,7 +94,8 @@ internal sealed class RocksFolder : IDisposable
 
     public RocksHeader Header { get; }
 
-    public DiskSpace Space { get; } = null!; // Inspect opens the store read-only and never uses this property.
+    // This property stays null when Inspect opens the store read-only. That is safe, because Inspect never uses it.
+    public DiskSpace Space { get; } = null!;
 
     public LeafJournal Leaves { get; }
 

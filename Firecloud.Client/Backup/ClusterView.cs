@@ -10,7 +10,9 @@ namespace Firecloud.Client.Backup;
 internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits)
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
-    private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200); // extra wait after the first response
+
+    // How long to keep waiting for the other nodes after the first node has responded.
+    private static readonly TimeSpan Grace = TimeSpan.FromMilliseconds(200);
 
     /// <summary>Queries all known nodes and returns the newest view, because a partitioned member may hold a stale one.</summary>
     /// <exception cref="FirecloudException">No node responded.</exception>

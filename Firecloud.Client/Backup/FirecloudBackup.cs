@@ -83,8 +83,9 @@ public static class FirecloudBackup
 
     /// <summary>
     /// Writes all keys of a backup to a running cluster, by ordinary puts. The cluster may have other members, votes and shards.
-    /// The restore first raises the epoch, so that new versions and fencing tokens are higher than those of the old cluster,
-    /// including those issued after the backup. The runbook lists the bounds under "Fencing tokens after data loss".
+    /// The restore first raises the epoch, so that new versions and fencing tokens are higher than all that the old cluster
+    /// issued, even after the backup was taken. See "Fencing tokens after data loss" in docs/runbook.md for the limits of this
+    /// guarantee.
     /// </summary>
     /// <param name="client">A client of the cluster.</param>
     /// <param name="file">The backup; it is checked before anything is written.</param>
@@ -130,7 +131,8 @@ public static class FirecloudBackup
         }
     }
 
-    // The cluster may already have changed when this method fails, so the caller reports the outcome as unknown, not refused.
+    // Writes the records of the backup and checks the key count. If this method fails, some changes may already have been
+    // applied, so the caller reports the outcome as unknown rather than refused.
     private static async Task<BackupSummary> ApplyAsync(
         FirecloudClient client,
         string file,

@@ -19,7 +19,8 @@ public static class FirecloudLines
     /// <summary>
     /// Writes one line per key: {"key":…,"value":…,"version":…}, in no particular order; "keyBase64" and "valueBase64" where the
     /// bytes are not UTF-8 text, and "expiresAtMs" (since 1970, UTC) where the value expires. For each key what a get would have
-    /// returned at some moment between the call and its end. A sliding expiration or a lease adds "leaseMs", its duration.
+    /// returned at some moment between the call and its end. A key with a sliding expiration or a lease also has "leaseMs", which
+    /// is the duration in milliseconds.
     /// </summary>
     /// <param name="client">A client of the cluster, with the members' secret where there is one.</param>
     /// <param name="output">Where the lines go; not closed.</param>
@@ -226,7 +227,8 @@ public static class FirecloudLines
             ? ms
             : throw new ImportLineException(number, $"\"{LeaseName}\" is not a duration; give 1 to {Operation.MostLeaseMs} ms.");
 
-    // The raw text is parsed, because GetString throws for invalid Unicode and a version contains no escapes.
+    // Parse the raw JSON text instead of calling GetString, which throws on invalid Unicode. No unescaping is needed, because a
+    // valid version contains no escape sequences.
     private static EntryVersion ReadVersion(JsonElement value, long number) =>
         EntryVersion.TryParse(Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value).Trim((byte)'"')), out var version)
             ? version

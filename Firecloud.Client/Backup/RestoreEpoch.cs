@@ -21,7 +21,10 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     private long _reached;
     private bool _mayHaveChanged;
 
-    /// <summary>Completes when every later write, from any client and in any shard, gets a version above the old ones.</summary>
+    /// <summary>
+    /// Raises the epoch. After the task completes, every write from any client and in any shard gets a version higher than the
+    /// versions of the old cluster.
+    /// </summary>
     /// <param name="savedEpoch">An epoch of the old cluster at the time when the data was saved.</param>
     /// <param name="cancellationToken">Cancels the operation.</param>
     /// <exception cref="FirecloudException">The epoch could not be raised.</exception>
@@ -49,7 +52,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
 
         // The target epoch is derived from the start time in whole seconds. Wait until that second has passed, so that the next
-        // restore of the same data starts in a later second.
+        // restore of the same data starts in a later second and therefore computes a higher epoch.
         while (DateTimeOffset.UtcNow.ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
             await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
         _reached = target;
@@ -61,7 +64,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
                 + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
         );
 
-    // Any member can propose the change. A failed proposal may still have been chosen, so the epoch is read again.
+    // Asks the members in turn to propose the new epoch; any member can do so. A proposal that appears to have failed may still
+    // have been chosen, so the cluster's epoch is read again after a failure.
     private async Task ProposeAsync(uint epoch, CancellationToken cancellationToken)
     {
         var request = new MemberRequest(MemberOrder.RaiseEpoch, "", "", (int)epoch);
@@ -90,8 +94,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
     }
 
-    // A write gets a version above its floor (protocol.md section 6, rule 2). Once a write with a floor in the new epoch has
-    // completed, a quorum has adopted that epoch, and no shard can choose a version of an earlier epoch.
+    // Waits until a quorum has adopted the new epoch, by completing a write whose floor is in that epoch. A write always gets a
+    // version above its floor (protocol.md section 6, rule 2), so its completion proves that a quorum has adopted the epoch. From
+    // then on, no shard can choose a version of an earlier epoch.
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {
         var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);
@@ -99,8 +104,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         var deleteIfAbsent = Operation.CompareAndSet(EntryVersion.None, value: null);
         for (var clock = Stopwatch.StartNew(); ; )
         {
-            // If the key is truncated to fit the key size limit, it may match an existing key. The write's condition then
-            // leaves that key unchanged.
+            // The probe key is random, but it may match an existing key if it is truncated to fit the key size limit. That is
+            // harmless, because the write applies only if the key does not exist.
             var name = $"firecloud restore {Guid.NewGuid():n}";
             var key = name[Math.Max(0, name.Length - limits.Key)..];
             var result = await client.RunAsync(key, deleteIfAbsent, RequestTimeout, cancellationToken).ConfigureAwait(false);

@@ -106,8 +106,9 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             // Firecloud's own keys belong to the cluster, not to its data.
             if (ReservedKeys.Contains(key.Key))
                 continue;
-            // A restore restarts every lease, which would revive an expired key. If a lease appears expired by the local clock,
-            // the key is therefore read again from the shard's owner.
+            // If a key's lease appears to have expired by the local clock, read the key again from the shard's owner, which
+            // decides whether it has expired. An expired key must not enter the backup, because a restore restarts every lease
+            // and would revive the key.
             var isFinal = key.IsDecided && (key.LeaseMs == 0 || key.ExpiresAt > nowMs);
             if (isFinal && (key.Value is not null || !withValues))
             {

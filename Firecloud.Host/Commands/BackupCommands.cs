@@ -135,7 +135,8 @@ internal static class BackupCommands
                     await using var input = name == Standard ? Console.OpenStandardInput() : Opened(name);
                     try
                     {
-                        // A read from the standard input ignores cancellation.
+                        // A read from standard input ignores the cancellation token, so WaitAsync is used to stop waiting on
+                        // cancellation.
                         var keys = await FirecloudLines
                             .ImportAsync(client, input, parsed.GetValue(ignoreVersions), progress, stop)
                             .WaitAsync(stop);

@@ -27,7 +27,8 @@ internal enum ChangeState
 internal readonly record struct ChangeProgress(ChangeState State, string? Detail = null);
 
 /// <summary>
-/// Waits for a change that the cluster has accepted. A refusal is no longer possible, so every failure is an unknown outcome.
+/// Waits for a change that the cluster has accepted. Because the change may still complete, every failure of the wait is reported
+/// as an unknown outcome and never as a refusal.
 /// </summary>
 internal static class ChangeTracker
 {
@@ -39,7 +40,7 @@ internal static class ChangeTracker
 
     /// <summary>Compares a node's status with the goal of a membership command.</summary>
     /// <param name="request">The command.</param>
-    /// <param name="committed">The record that the command committed.</param>
+    /// <param name="committed">The membership record that the command committed.</param>
     /// <param name="status">The status of any member.</param>
     public static ChangeProgress OfMembership(MemberRequest request, ConfigurationRecord committed, NodeStatus status)
     {
@@ -47,7 +48,8 @@ internal static class ChangeTracker
             return new ChangeProgress(ChangeState.Pending);
         var goal = MemberChange.Members(committed.Goal ?? committed.Configuration);
         var actual = string.Join(", ", status.Members.Select(m => $"{m.Address}={m.Votes}"));
-        // An abort has no goal, so a goal in a later record belongs to another operator's change.
+        // Skip the goal comparisons for an abort. An abort has no target membership of its own, so any goal in a later status
+        // belongs to a change that another operator started.
         var isAbort = request.Order == MemberOrder.Abort;
         if (!isAbort && status.Goal == goal)
             return new ChangeProgress(ChangeState.Pending, status.Change);
@@ -122,7 +124,8 @@ internal static class ChangeTracker
             }
             throw Unfinished($"No member reported on the change for {MaxSilence.TotalSeconds:0} s", last);
 
-            // Progress is recorded as each status arrives, because an unresponsive member delays the end of the survey.
+            // Record progress as each status arrives rather than after all members have been polled, because an unresponsive
+            // member delays the end of the polling round.
             bool IsFinal(NodeStatus status)
             {
                 var (state, detail) = evaluate(status);
@@ -149,7 +152,8 @@ internal static class ChangeTracker
         }
         catch (OperationCanceledException)
         {
-            // After a change is sent, a cancellation surfaces as a FirecloudException instead.
+            // It is safe to report a refusal, because nothing has been sent yet. Once a change has been sent, cancellation throws
+            // FirecloudException instead of OperationCanceledException.
             return Printer.Failure("refused", "The command was interrupted. Nothing was changed.", json, ExitCodes.Refused);
         }
     }

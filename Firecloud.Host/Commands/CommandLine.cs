@@ -13,14 +13,16 @@ internal static class CommandLine
     private const string EndOfOptions = "--";
     private const string Remedy = "To pass it as data, put it after --, for example: firecloud put -- KEY -VALUE.";
 
-    // The empty string is passed on as data for these arguments and options. For all others it is a missing name or path.
+    // These arguments and options accept the empty string as data. For all others, an empty string is rejected as a missing name
+    // or path.
     private static readonly string[] MayBeEmpty = ["KEY", "VALUE", "PREFIX", "COMMAND", "--expected"];
 
     /// <summary>Parses the arguments of the process.</summary>
     /// <exception cref="BadInputException">The arguments are invalid.</exception>
     public static ParseResult Parse(RootCommand root, string[] args)
     {
-        // The runtime replaces bytes that are not UTF-8 with this character.
+        // The runtime replaces argument bytes that are not valid UTF-8 with U+FFFD. Reject any argument that contains this
+        // character, because its original bytes may have been lost.
         if (args.FirstOrDefault(a => a.Contains('\uFFFD', StringComparison.Ordinal)) is { } lost)
         {
             throw new BadInputException(
@@ -37,7 +39,8 @@ internal static class CommandLine
         }
         catch (InvalidOperationException e)
         {
-            throw new BadInputException(e.Message); // a validator read a value that is missing or has the wrong type
+            // System.CommandLine throws this exception when a validator reads a value that is missing or has the wrong type.
+            throw new BadInputException(e.Message);
         }
     }
 
@@ -62,7 +65,8 @@ internal static class CommandLine
             }
             else if (word is not ['-', not (>= '0' and <= '9'), ..])
             {
-                operands.Add(word); // includes "-" and negative numbers
+                // A lone "-" and negative numbers also count as operands.
+                operands.Add(word);
             }
             else if (HasName(help, word))
             {

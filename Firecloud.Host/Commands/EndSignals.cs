@@ -30,7 +30,8 @@ internal sealed class EndSignals : IDisposable
     private PosixSignalRegistration Register(PosixSignal signal, int number, Action<int>? onSignal) =>
         PosixSignalRegistration.Create(signal, context =>
         {
-            context.Cancel = true; // otherwise the runtime ends the process immediately
+            // Suppress the default handling of the signal, which would end the process immediately.
+            context.Cancel = true;
             _asked.TrySetResult();
             onSignal?.Invoke(number);
         });

@@ -63,7 +63,8 @@ internal static class InitCommand
                 Printer.Error(e.Message);
                 return TryDelete(directories) ? ExitCodes.BadInput : ExitCodes.Unknown;
             }
-            // Printing comes last, because exit code 6 promises that all files were written.
+            // Print only after all files have been written. A failure to print results in exit code 6, which tells the caller
+            // that the command completed and only its output was lost.
             directories.ForEach(Console.WriteLine);
             return ExitCodes.Done;
         });

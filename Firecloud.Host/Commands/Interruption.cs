@@ -20,8 +20,9 @@ internal static class Interruption
 
     /// <summary>Runs a command and returns the exit code of the process.</summary>
     /// <remarks>
-    /// After a signal, the command has <see cref="CleanupTimeout"/> to report its own outcome. If it is cancelled, refused or
-    /// still blocked by then, the exit code is 128 + the signal number, which makes no claim about writes in flight.
+    /// After a signal, the command has <see cref="CleanupTimeout"/> to report its own outcome. If the command is cancelled, is
+    /// refused or is still blocked by then, the exit code is 128 plus the signal number. That exit code does not indicate whether
+    /// writes in flight were applied.
     /// </remarks>
     public static async Task<int> RunAsync(Func<CancellationToken, Task<int>> command)
     {
@@ -30,7 +31,8 @@ internal static class Interruption
         {
             try
             {
-                // The command runs on another thread because it may block on a full pipe or on its input.
+                // Run the command on another thread, so that this method can return even if the command blocks on a full pipe or
+                // on its input.
                 code = await Task.Run(() => command(Token)).WaitAsync(CleanupDeadline.Token);
                 if (code == ExitCodes.Refused && Token.IsCancellationRequested)
                     code = ExitCodes.Signal + _signal;
@@ -40,7 +42,8 @@ internal static class Interruption
                 code = ExitCodes.Signal + _signal;
             }
         }
-        // A shell abandons a loop or script on Ctrl-C only if the command dies from SIGINT; exit code 130 is not enough.
+        // After Ctrl-C, send SIGINT again so that this process is terminated by the signal. A shell aborts a loop or script only
+        // if the command was terminated by SIGINT, and not if it merely exits with code 130.
         if (code == ExitCodes.Signal + Libc.SigInt && OperatingSystem.IsLinux() && Terminal.IsForeground)
         {
             if (_signal == Libc.SigInt || _callerMissedCtrlC)
@@ -64,7 +67,8 @@ internal static class Interruption
     }
 
     /// <summary>
-    /// Sends SIGINT to this process group at exit, because only the child that had the terminal received Ctrl-C.
+    /// Arranges for SIGINT to be sent to this process group at exit. Call this if Ctrl-C reached only the child's process group,
+    /// which was in the foreground, so that the calling script is interrupted too.
     /// </summary>
     public static void ReturnCtrlCToCaller() => _callerMissedCtrlC = true;
 

@@ -67,7 +67,8 @@ internal static class KeyAndValue
         if (!parsed.GetValue(FromInput))
             return parsed.GetValue(value) is { } text ? StoreValue.FromString(text) : default(StoreValue?);
         var bytes = new byte[LongestValue + 1];
-        var length = await Task.Run(() => ReadInput(bytes), stop).WaitAsync(stop); // the read itself cannot be cancelled
+        // The read cannot be cancelled, so it runs on another thread and only the wait for it is cancelled.
+        var length = await Task.Run(() => ReadInput(bytes), stop).WaitAsync(stop);
         return length <= LongestValue
             ? StoreValue.FromByteArray(bytes[..length])
             : throw new BadInputException(

@@ -71,7 +71,7 @@ internal static class LockCommand
 
     private static async Task<int> RunAsync(string path, string[] words, FirecloudLock held, TimeSpan grace)
     {
-        // The warning is written by another thread, because a full error stream must not block the supervisor.
+        // Write warnings on another thread, so that a full standard error pipe cannot block the thread that supervises the job.
         var job = new Job(grace, () => held.IsHeld, warning => _ = Task.Run(() => Printer.Error(warning)));
         Interruption.ForwardTo(job.Terminate);
         JobResult result;

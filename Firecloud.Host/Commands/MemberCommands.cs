@@ -152,7 +152,8 @@ internal static class MemberCommands
             return List(status, json);
         request = request with { IsDryRun = parsed.GetValue(DryRun), IsForced = parsed.GetValue(Force) };
         var reply = await client.Nodes.OrderAsync(status.Address, request, CommandTimeout, stop);
-        // Directly after the previous change, a node can lose its quorum briefly while the members adopt the new epoch.
+        // Retry if the node refused the command because it had no quorum. This can happen briefly after a previous membership
+        // change, while the members adopt the new epoch.
         for (var clock = Stopwatch.StartNew(); reply.IsRetryable && clock.Elapsed < CommandTimeout; )
         {
             await Task.Delay(RetryInterval, stop);
@@ -199,7 +200,8 @@ internal static class MemberCommands
         }
     }
 
-    // Nodes briefly stop serving requests at every epoch change, so the search is retried until the timeout.
+    // Finds a node that is serving requests. The search is retried until the timeout, because nodes briefly stop serving at every
+    // epoch change.
     private static async Task<NodeStatus> FindServingAsync(FirecloudClient client, string[] nodes, CancellationToken stop)
     {
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(RetryInterval, stop))
@@ -210,9 +212,11 @@ internal static class MemberCommands
             if (clock.Elapsed < ServingTimeout)
                 continue;
             var states = survey.Nodes.Select(n =>
-                n.Status is { } status ? $"{n.Node} does not serve. {status.Why}".TrimEnd() : $"{n.Node} does not respond."
+                n.Status is { } status
+                    ? $"{n.Node} is not serving requests. {status.Why}".TrimEnd()
+                    : $"{n.Node} does not respond."
             );
-            throw new FirecloudException($"No member serves; see firecloud doctor. {string.Join(' ', states)}");
+            throw new FirecloudException($"No member is serving requests; run firecloud doctor. {string.Join(' ', states)}");
         }
     }
 

@@ -173,7 +173,8 @@ internal static class Printer
         : Utf8.IsValid(some.Span) ? (name, Encoding.UTF8.GetString(some.Span))
         : (name + "Base64", Convert.ToBase64String(some.Span));
 
-    // A value that equals a placeholder has its first byte escaped, so that the two can be distinguished.
+    // Escapes a value, or returns the placeholder if there is no value. If a stored value has the same text as a placeholder, its
+    // first byte is escaped so that a reader can distinguish the two.
     private static byte[] Escaped(ReadOnlyMemory<byte>? value, string placeholder)
     {
         if (value is not { } bytes)
@@ -182,7 +183,8 @@ internal static class Printer
         return Encoding.UTF8.GetBytes(text == placeholder || text == OldValueUnknown ? $@"\x{(int)text[0]:x2}{text[1..]}" : text);
     }
 
-    // Messages quote arguments and file contents. Continuation lines are indented so that they cannot pass for another message.
+    // Escapes a message and indents its continuation lines. A message can quote untrusted arguments or file contents, and the
+    // indentation prevents a quoted line from being mistaken for a separate message.
     private static string Indented(string message) => string.Join("\n  ", message.Split('\n').Select(Escaping.Line));
 
     private static int Old(Replaced old, bool json, int code)

@@ -28,7 +28,8 @@ internal static class StandardOutput
 
         void Wait()
         {
-            // With no events requested, poll reports only errors and hangups. A signal makes it return -1.
+            // Block until the reader closes the output. With no events requested, poll reports only errors and hangups. It
+            // returns -1 when a signal interrupts it, in which case the call is repeated.
             var request = new Libc.PollRequest(Descriptor: 1, Requested: 0, Returned: 0);
             while (Libc.poll(ref request, 1, Timeout.Infinite) < 0) { }
             action();

@@ -75,7 +75,8 @@ internal static class StatusCommand
             while (true)
             {
                 var survey = await SurveyAsync(client, seeds, time, stop);
-                // The next survey also starts from the discovered members, in case the named nodes fail.
+                // Add the discovered members to the seeds of the next poll, so that polling still works if the nodes that the
+                // user specified fail.
                 if (survey.Members.Count > 0)
                     seeds = [.. survey.Members.Select(m => m.Address), .. nodes];
                 var faults = ClusterChecks.FindFaults(survey.Nodes);
@@ -85,7 +86,8 @@ internal static class StatusCommand
                 }
                 else
                 {
-                    AnsiConsole.Clear(); // does nothing if the output is not a terminal
+                    // Clear does nothing if the output is not a terminal.
+                    AnsiConsole.Clear();
                     StatusTable.Print(survey, faults);
                 }
                 await Task.Delay(1000, stop);

@@ -91,7 +91,8 @@ internal static class ClusterChecks
         }
         else if (status.State != "voting")
         {
-            // Such a node still serves, because it forwards requests to a quorum of the other members.
+            // Report the state explicitly. A node that does not vote can look healthy, because it still serves requests by
+            // forwarding them to a quorum of the other members.
             yield return new Finding(
                 node.Node,
                 $"The node does not vote; its state is {status.State}. {status.Why}".TrimEnd(),

@@ -10,7 +10,8 @@ namespace Firecloud.Host.Doctor;
 /// <param name="Members">The newest membership that a node reported; empty if no node responded.</param>
 internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyList<MemberStatus> Members)
 {
-    // Stale nodes and nodes of other clusters list further addresses, so the search needs a bound.
+    // Limits the number of nodes that a survey discovers. A limit is needed because stale nodes and nodes of other clusters can
+    // keep adding addresses that are not current members.
     private const int MaxLearnedNodes = 64;
 
     private static readonly StringComparer Addresses = StringComparer.OrdinalIgnoreCase;

@@ -136,7 +136,8 @@ internal static class MachineChecks
     private static List<Finding> Folder(string folder, string where)
     {
         var found = new List<Finding>();
-        // A start creates missing directories, so the probe uses the nearest existing ancestor.
+        // The data directory may not exist yet, because the node creates it at startup. In that case, test the nearest ancestor
+        // directory that exists.
         var existing = folder;
         while (!Path.Exists(existing) && Path.GetDirectoryName(existing) is { } parent)
             existing = parent;
@@ -156,7 +157,9 @@ internal static class MachineChecks
                 );
             using (var stream = new FileStream(file, FileMode.CreateNew, FileAccess.Write, FileShare.Delete))
             {
-                File.Delete(file); // A leftover file would make a start reject the directory.
+                // Unlink the probe file immediately, because the node refuses to start if a leftover file is in its data
+                // directory.
+                File.Delete(file);
                 var clock = Stopwatch.StartNew();
                 for (var i = 0; i < Syncs; i++)
                 {

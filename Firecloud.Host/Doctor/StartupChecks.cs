@@ -18,7 +18,8 @@ internal static class StartupChecks
 {
     private const string Remedy = "Correct this before you start the node.";
 
-    // The probe system has no peers and an ephemeral port, so it cannot disturb a running node.
+    // The temporary ActorSystem that the checks create has no peers and uses an ephemeral port, so that it cannot disturb a
+    // running node.
     private static readonly Config Isolated = ConfigurationFactory.ParseString(
         $$"""{{UdpSettings.Section}} { hostname = "127.0.0.1", port = 0, members = [] }"""
     );
@@ -45,7 +46,8 @@ internal static class StartupChecks
         sockets.ForEach(socket => socket.Dispose());
         return found;
 
-        // The sockets stay open until the end, so that two listeners with the same port conflict as they do in a start.
+        // Keep each socket open until all checks have finished, so that two listeners that are configured with the same port
+        // conflict here as they would at startup.
         async Task ListenAsync(ListenAddress address)
         {
             sockets.Add(SocketTransportOptions.CreateDefaultBoundListenSocket(await address.ResolveAsync()));

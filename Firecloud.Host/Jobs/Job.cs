@@ -5,13 +5,19 @@ namespace Firecloud.Host.Jobs;
 
 /// <summary>Describes how a job ended.</summary>
 /// <param name="ExitCode">The command's exit code, or 128 + n if signal n ended it.</param>
-/// <param name="WasRevoked">The job lost its permission to run before all of its processes had ended.</param>
-/// <param name="LeftProcesses">The command exited while other processes of the job were running, and they were terminated.</param>
-/// <param name="ExceededGrace">Processes were killed because the grace period had ended.</param>
-/// <param name="TookCtrlC">SIGINT from the terminal ended the command, and the caller's process group did not receive it.</param>
+/// <param name="WasRevoked">True if the job lost its permission to run (the lock) before all of its processes had ended.</param>
+/// <param name="LeftProcesses">
+/// True if the command exited while other processes of the job were still running. Those processes were terminated.
+/// </param>
+/// <param name="ExceededGrace">True if processes were killed because the grace period had ended.</param>
+/// <param name="TookCtrlC">
+/// True if SIGINT from the terminal ended the command and did not reach the caller's process group.
+/// </param>
 internal sealed record JobResult(int ExitCode, bool WasRevoked, bool LeftProcesses, bool ExceededGrace, bool TookCtrlC);
 
-/// <summary>Runs a command and supervises it until it and all of its descendants have ended. A process runs one job.</summary>
+/// <summary>
+/// Runs a command and supervises it until the command and all of its descendants have ended. A process can run only one job.
+/// </summary>
 /// <remarks>
 /// The command leads a new process group. This process becomes a subreaper, so descendants that leave the group (timeout, setsid,
 /// shells with job control) remain its descendants and are found in /proc.
@@ -22,7 +28,9 @@ internal sealed record JobResult(int ExitCode, bool WasRevoked, bool LeftProcess
 internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn)
 {
     private const int PollMs = 20;
-    private const int DrainMs = 500; // lets a filter such as tee finish after the command has closed its pipe
+
+    // How long remaining processes may keep running after the command exits, so that a filter such as tee can finish.
+    private const int DrainMs = 500;
     private const int UnkillableMs = 5000;
     private const int SetChildSubreaper = 36; // PR_SET_CHILD_SUBREAPER
     private const int NoHangAndReportStops = 1 | 2; // WNOHANG | WUNTRACED
@@ -53,15 +61,19 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public JobResult Run(string path, string[] arguments, (string Name, string Value) variable)
     {
-        // SIGCHLD is reset so that neither the kernel (if the caller ignores it) nor the runtime (as PID 1) reaps the command.
+        // Reset SIGCHLD to its default action, so that this class can collect the command's exit status. Otherwise the kernel
+        // would reap the command if the caller ignores SIGCHLD, and the .NET runtime would reap it when running as PID 1.
         _ = Libc.signal(Libc.SigChld, Libc.SigDefault);
         _ = Libc.prctl(SetChildSubreaper, 1, 0, 0, 0);
-        // Stop signals are ignored, because a stopped supervisor could neither renew the lock nor kill the job.
+        // Ignore the job-control stop signals, because this process could neither renew the lock nor kill the job while it is
+        // stopped.
         int[] restore = [.. StopSignals.Where(s => Libc.signal(s, Libc.SigIgnore) != Libc.SigIgnore)];
         using var watchdog = Watchdog.TryStart();
-        // Children that exist already are not part of the job: the watchdog, or the reader of a redirection such as > >(tee log).
+        // Record the descendants that already exist, so that they are not treated as part of the job. Examples are the watchdog
+        // and the reader of a process substitution such as "> >(tee log)".
         _unrelated = [.. ProcessTable.Descendants([]).Select(p => p.Id)];
-        // In a pipeline or with redirections, the terminal stays with the caller until the command tries to use it.
+        // Make the command the terminal's foreground group from the start only if neither input nor output is redirected.
+        // Otherwise, for example in a pipeline, the caller keeps the terminal until the command tries to use it.
         _wantsTerminal = !Console.IsInputRedirected && !Console.IsOutputRedirected;
         if (!mayRun())
             return new JobResult(0, WasRevoked: true, false, false, false);
@@ -69,7 +81,8 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
         watchdog?.Arm(_leader);
         var result = Supervise();
         watchdog?.Disarm();
-        // Reclaim the terminal only from a group that has ended. A live foreground group means that the shell has reclaimed it.
+        // Move this process's group back to the terminal's foreground, but only if the current foreground group no longer exists.
+        // If that group exists, the shell has already taken the terminal back and must keep it.
         if (_hadTerminal && Terminal.ForegroundGroup is > 0 and var group && !Libc.GroupExists(group))
             Terminal.ForegroundGroup = Libc.getpgrp();
         return result;
@@ -122,12 +135,13 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
             sentTerm |= signal == Libc.SigTerm;
             killAt = Math.Min(killAt, now + (long)grace.TotalMilliseconds);
             Send(signal);
-            Send(Libc.SigCont); // a stopped process handles no signal
+            // Resume the job too, because a stopped process does not handle the signal until it continues.
+            Send(Libc.SigCont);
         }
     }
 
-    // Every descendant has an ancestor that is a child of this process, and a child stays in /proc until Reap collects it.
-    // An empty listing is therefore exact, even while processes fork and exit.
+    // Reading /proc is not atomic, but an empty result is reliable even while processes fork and exit. Every descendant is a
+    // child of this process or descends from one, and a child stays in /proc until Reap collects it.
     private bool HasEnded() => !Libc.GroupExists(_leader) && ProcessTable.Descendants(_unrelated).Count == 0;
 
     private void Send(int signal)
@@ -148,7 +162,8 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
             else if (!isStopped)
                 _unrelated.Remove(id);
             else if (id == _leader && detail == Libc.SigTstp)
-                _ = Libc.kill(-_leader, Libc.SigCont); // after Ctrl-Z the stopped job would keep the terminal forever
+                // Undo Ctrl-Z by resuming the job. A stopped job would remain the terminal's foreground group forever.
+                _ = Libc.kill(-_leader, Libc.SigCont);
             else if (id == _leader && detail is Libc.SigTtin or Libc.SigTtou)
                 _wantsTerminal = true;
         }
@@ -160,6 +175,7 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
             return;
         Terminal.ForegroundGroup = _leader;
         (_wantsTerminal, _hadTerminal) = (false, true);
-        _ = Libc.kill(-_leader, Libc.SigCont); // the job is stopped if it has already tried to use the terminal
+        // Resume the job, because the kernel has stopped it if it tried to use the terminal while in the background.
+        _ = Libc.kill(-_leader, Libc.SigCont);
     }
 }

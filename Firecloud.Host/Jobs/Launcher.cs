@@ -12,7 +12,10 @@ namespace Firecloud.Host.Jobs;
 /// </remarks>
 internal static class Launcher
 {
-    /// <summary>The prefix of variables in which scripts/firecloud passes values. Programs do not inherit them.</summary>
+    /// <summary>
+    /// The prefix of the environment variables that scripts/firecloud uses to pass values to this process. These variables are
+    /// removed from the environment of started programs.
+    /// </summary>
     public const string ScriptPrefix = "FIRECLOUD_SCRIPT_";
 
     /// <summary>The system shell.</summary>
@@ -21,7 +24,9 @@ internal static class Launcher
     private const int OpenFiles = 7; // RLIMIT_NOFILE
     private const int Executable = 1; // X_OK
     private const short NewGroupAndDefaultSignals = 2 | 4; // POSIX_SPAWN_SETPGROUP | POSIX_SPAWN_SETSIGDEF
-    private const int OpaqueLength = 64; // 512 bytes hold each of the opaque C structures
+
+    // The length of the buffers for the opaque C structures of posix_spawn. 64 words (512 bytes) are enough for each of them.
+    private const int OpaqueLength = 64;
 
     // Signals that are always reset to their default action in the child. The child would otherwise ignore them: the .NET runtime
     // sets SIGPIPE to SIG_IGN, and glibc's posix_spawn does the same for its internal signals 32 and 33.
@@ -33,7 +38,7 @@ internal static class Launcher
     {
         if (name.Contains('/', StringComparison.Ordinal))
             return name;
-        // Empty entries are skipped: they would mean the working directory, and are nearly always accidental.
+        // Skip empty PATH entries. A shell treats them as the working directory, but they are nearly always accidental.
         var matches = (Environment.GetEnvironmentVariable("PATH") ?? "/usr/bin:/bin")
             .Split(':', StringSplitOptions.RemoveEmptyEntries)
             .Select(directory => $"{directory}/{name}")
@@ -46,11 +51,15 @@ internal static class Launcher
     /// <param name="path">The result of <see cref="Find"/>.</param>
     /// <param name="arguments">The program name and its arguments.</param>
     /// <param name="variable">One variable to add or replace.</param>
-    /// <param name="defaultSignals">Signals that this process ignores although its caller did not.</param>
+    /// <param name="defaultSignals">
+    /// The signals to reset to their default action in the program, because this process ignores them although its caller did
+    /// not.
+    /// </param>
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public static int Start(string path, string[] arguments, (string Name, string Value) variable, int[] defaultSignals)
     {
-        // Latin-1 maps bytes to characters one to one, so values that are not UTF-8 survive.
+        // Decode the raw environment as Latin-1, which maps bytes to characters one to one, so that values that are not valid
+        // UTF-8 reach the program unchanged.
         var environment = Encoding
             .Latin1.GetString(File.ReadAllBytes("/proc/self/environ"))
             .Split('\0', StringSplitOptions.RemoveEmptyEntries)
@@ -65,7 +74,7 @@ internal static class Launcher
         }
         catch (Win32Exception e) when (e.NativeErrorCode == Libc.NotABinary && !IsBinary(path))
         {
-            // A shell runs a text file without a #! line as a shell script.
+            // The file is a text file without a #! line. Run it as a shell script, as a shell would.
             return Spawn(Shell, [Shell, "--", path, .. arguments[1..]], environment, defaultSignals, input: null);
         }
     }
@@ -99,7 +108,8 @@ internal static class Launcher
         nint[] argv = [.. arguments.Select(Libc.CString).Select(Copy), 0];
         nint[] envp = [.. environment.Select(Copy), 0];
 
-        // posix_spawn has no attribute for limits, so this process takes the caller's limit for the duration of the call.
+        // The program must inherit the caller's open-file limit, but posix_spawn has no attribute for resource limits. Apply the
+        // caller's limit to this process during the call, and restore the previous limit afterwards.
         var limit = new ulong[2];
         var hasLimit = Libc.prlimit(0, OpenFiles, null, limit) == 0;
         if (hasLimit && input is null && CallersOpenFileLimit(limit[1]) is { } soft)
@@ -114,8 +124,10 @@ internal static class Launcher
         return error == 0 ? id : throw new Win32Exception(error);
     }
 
-    // The runtime raises the soft limit to the hard limit before any managed code runs, and discards the old value. The parent
-    // still has that value, unless the limit was changed between fork and exec; a different hard limit proves such a change.
+    // Returns the soft open-file limit that this process was started with, or null if it is unknown. The .NET runtime raises the
+    // soft limit to the hard limit before any managed code runs, so the original value must come from scripts/firecloud or from
+    // the parent process. The parent's value is wrong if the limits were changed between fork and exec. A different hard limit
+    // proves such a change, so the parent's value is not used in that case.
     private static ulong? CallersOpenFileLimit(ulong hard)
     {
         var passed = Environment.GetEnvironmentVariable($"{ScriptPrefix}OPEN_FILES");

@@ -25,7 +25,8 @@ internal static class ProcessTable
                 continue;
             try
             {
-                // The format is "pid (name) state parent group ...", and the name may contain any character.
+                // The format is "pid (name) state parent group ...". Parse from the last closing parenthesis, because the name
+                // may contain any character.
                 var stat = File.ReadAllText($"{directory}/stat");
                 if (stat[(stat.LastIndexOf(')') + 1)..].Split(' ') is [_, _, var parent, var group, ..])
                     processes.Add((id, Number(parent), Number(group)));

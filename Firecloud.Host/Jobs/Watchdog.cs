@@ -53,7 +53,7 @@ internal sealed class Watchdog : IDisposable
         }
         catch (IOException)
         {
-            // The watchdog was killed. The job is still supervised by this process.
+            // The watchdog process was killed. The error can be ignored, because this process still supervises the job.
         }
     }
 }

@@ -44,7 +44,8 @@ internal static partial class EnvironmentSettings
         ];
     }
 
-    // A name with the wrong case or single underscores would be ignored, and the node would start without that protection.
+    // Rejects the name of a security variable that has the wrong case or the wrong underscores. Such a variable would otherwise
+    // be ignored, and the node would start without the protection that it configures.
     private static void RejectMisspelledNames(List<string> names)
     {
         foreach (var expected in SecurityVariables.Except(names))
@@ -78,7 +79,8 @@ internal static partial class EnvironmentSettings
     {
         var isList = KnownSettings.IsList(path);
         var items = value.Split(',', StringSplitOptions.TrimEntries | StringSplitOptions.RemoveEmptyEntries);
-        // An empty variable usually comes from a failed expansion. It must not clear secrets, users or TLS files.
+        // Reject an empty value for a list or a TLS setting. An empty variable usually results from a failed shell expansion, and
+        // accepting it would silently clear secrets, users or TLS files.
         if (items.Length == 0 && (isList || path.StartsWith("firecloud.resp.tls.", StringComparison.Ordinal)))
         {
             throw new ConfigurationException(

@@ -70,7 +70,8 @@ internal sealed class KeyPaths
                 foreach (var key in found)
                     json.WriteStringValue(Encoding.UTF8.GetString(key.Span));
                 json.WriteEndArray();
-                json.WriteStartArray("keysBase64"); // the text above is lossy for keys that are not UTF-8
+                // Also return the keys as base64, because the text form above loses bytes of keys that are not valid UTF-8.
+                json.WriteStartArray("keysBase64");
                 foreach (var key in found)
                     json.WriteBase64StringValue(key.Span);
                 json.WriteEndArray();

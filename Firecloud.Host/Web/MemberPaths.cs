@@ -19,7 +19,7 @@ internal static class MemberPaths
     public static void Map(WebApplication web, FirecloudNode node) =>
         web.MapPost(Path, (RequestDelegate)(context => OrderAsync(context, node)));
 
-    // WebAccess has already required the admin level for this path.
+    // This handler needs no authorization check, because the WebAccess middleware requires the admin level for this path.
     private static async Task OrderAsync(HttpContext context, FirecloudNode node)
     {
         if (await ReadAsync(context) is not { } request)

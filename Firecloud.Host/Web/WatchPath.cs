@@ -44,7 +44,8 @@ internal sealed class WatchPath
             OnlyChanges = query.ContainsKey("changes"),
             ResumeAfter = token.Length > 0 ? token : null,
             OnStall = WatchOptions.FailOnStall,
-            // A server-sent event comment lets the client distinguish an idle stream from a dead connection.
+            // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
+            // dead connection.
             OnProgress = () =>
                 Environment.TickCount64 < keepAliveAtMs ? Task.CompletedTask : SendAsync([.. ": keep-alive\n\n"u8]),
         };
@@ -73,7 +74,8 @@ internal sealed class WatchPath
         }
         catch (FirecloudException e)
         {
-            // The stream ends, so that the client can resume with its last event ID, here or at another node.
+            // Report the error and end the stream, so that the client can reconnect to this or another node and resume from its
+            // last event ID.
             _failures.Say(e.Message);
             var error = Json.Bytes(json => json.WriteString("error", e.Message));
             if (context.Response.HasStarted)

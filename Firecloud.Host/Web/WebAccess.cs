@@ -67,7 +67,8 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             return;
         context.Items[typeof(Principal)] = user;
         var required = RequiredLevel(request.Path, changes);
-        var status = StatusCodes.Status504GatewayTimeout; // The outcome is unknown if the handler throws.
+        // The status for the audit log defaults to 504 (outcome unknown), which applies if the handler throws.
+        var status = StatusCodes.Status504GatewayTimeout;
         try
         {
             await (
@@ -91,10 +92,11 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
         }
         finally
         {
-            // Clients without any rights must not be able to fill the log.
+            // Audit requests that change state. Skip clients that have no rights at all, so that they cannot flood the log.
             if (changes && user.Level > AccessLevel.None)
             {
-                // Request.Path has no dot segments, but a key keeps them.
+                // Log the raw path of a key write. ASP.NET Core removes "." and ".." segments from Request.Path, but they are
+                // part of the key.
                 var keyPath = required == AccessLevel.Write ? KeyPaths.RawPathOf(context) : null;
                 audit.Note(
                     user,
@@ -107,14 +109,15 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
         }
     }
 
-    // Like routing, the comparisons ignore case and a trailing slash. A new API path requires Read unless it is listed here.
+    // Returns the access level that a request requires. The path comparisons ignore case and a trailing slash, as routing does.
+    // An API path that is not listed here requires Read, or Write if the request changes state.
     private static AccessLevel RequiredLevel(PathString path, bool changes) =>
         path.StartsWithSegments(MemberPaths.Path) ? AccessLevel.Admin
         : changes ? AccessLevel.Write
         : !path.StartsWithSegments("/api") || path == "/api/v1/status" || path == "/api/v1/events" ? AccessLevel.Status
         : AccessLevel.Read;
 
-    // Returns null after sending an error response.
+    // Returns the principal of the request. If authentication fails, sends an error response and returns null.
     private async Task<Principal?> AuthenticateAsync(HttpContext context)
     {
         if (UserOfCertificate(context) is { } certified)
@@ -129,7 +132,9 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             var from = context.Connection.RemoteIpAddress;
             var login = await users.LogInAsync(name, password, from, context.RequestAborted);
             if (login.User is not null)
-                return login.User; // Every request logs in, so only the requests that change something are audited.
+                // A successful login is not audited, because HTTP Basic logs in on every request. Requests that change state are
+                // audited separately.
+                return login.User;
             audit.NoteLogin(from, name, login);
             await ChallengeAsync(context, login.Error!);
             return null;
@@ -141,7 +146,8 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
         return null;
     }
 
-    // Without users, a challenge would make the browser ask for a password that does not exist and hide the message.
+    // Responds with 401 and a Basic challenge, or with 403 if no users are configured. In that case, a challenge would make the
+    // browser hide the error message and prompt for a password that does not exist.
     private Task ChallengeAsync(HttpContext context, string error)
     {
         if (!users.Any)

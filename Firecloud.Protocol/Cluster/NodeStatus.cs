@@ -104,7 +104,9 @@ public sealed record NodeStatus
     /// <summary>The revision of the membership record within its epoch. It grows when a change begins or ends.</summary>
     public uint Revision { get; init; }
 
-    /// <summary>The goal of the membership change in progress, as <c>host:port=votes</c> pairs; null if there is none.</summary>
+    /// <summary>
+    /// The target membership of the change in progress, as <c>host:port=votes</c> pairs, or null if no change is in progress.
+    /// </summary>
     public string? Goal { get; init; }
 
     /// <summary>Number of shards.</summary>

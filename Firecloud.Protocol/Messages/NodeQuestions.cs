@@ -25,7 +25,10 @@ internal sealed record AdminReply(bool Done, string Message)
     /// <summary>True if the command was refused only because the node had no quorum, so that a retry may succeed.</summary>
     public bool IsRetryable { get; init; }
 
-    /// <summary>The record that a membership command committed, which contains its goal; otherwise null.</summary>
+    /// <summary>
+    /// The membership record that the command committed, which includes the target membership. Null if the command committed no
+    /// record.
+    /// </summary>
     public ConfigurationRecord? Committed { get; init; }
 }
 

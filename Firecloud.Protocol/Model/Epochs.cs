@@ -1,14 +1,20 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Computes how far the epoch jumps when versions may exist that the cluster cannot see (protocol.md section 9, "Epoch jumps").
+/// Computes how many epochs to skip after a forced recovery or a restore. In both cases, versions may have been issued that the
+/// cluster no longer knows of, and new versions must be higher (protocol.md section 9, "Epoch jumps").
 /// </summary>
 internal static class Epochs
 {
-    /// <summary>The jump of a forced recovery. Lost members cannot plausibly be this many epochs ahead.</summary>
+    /// <summary>
+    /// The number of epochs that a forced recovery skips. The lost members cannot plausibly be this many epochs ahead.
+    /// </summary>
     public const uint ForcedRecoveryJump = 1 << 10;
 
-    /// <summary>The minimum jump of a restore. It covers 255 forced recoveries plus 1,023 membership change steps.</summary>
+    /// <summary>
+    /// The minimum number of epochs that a restore skips. The new epoch is higher than that of the old cluster even if that
+    /// cluster performed 255 forced recoveries and 1,023 membership change steps after the backup.
+    /// </summary>
     public const uint RestoreJump = 256 * ForcedRecoveryJump;
 
     /// <summary>
@@ -24,7 +30,8 @@ internal static class Epochs
     /// <param name="nowMs">The time of the restore, in milliseconds since 1970.</param>
     public static long AfterRestore(uint savedEpoch, long savedAtMs, long nowMs)
     {
-        // The clock can only raise the result, so a wrong clock never reduces the distance from the old cluster.
+        // Both time terms can only increase the result, so the new epoch is at least savedEpoch + RestoreJump even if a clock is
+        // wrong.
         var elapsed = Math.Max(0, Seconds(nowMs) - Seconds(savedAtMs));
         return Math.Max(savedEpoch + elapsed, Seconds(nowMs)) + RestoreJump;
     }

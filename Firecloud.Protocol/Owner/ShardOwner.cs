@@ -12,7 +12,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private readonly Overtaken _overtaken = new();
     private readonly ShardBallot _ballot = new(context);
     private long? _confirmedMs; // when a quorum had promised the ballot held: nothing older is chosen any more
-    private long _adoptedMs; // when this owner last adopted an undecided lease of an earlier ballot
+
+    // The last time at which this owner adopted a leased record that was written under an earlier ballot and was not known to be
+    // chosen.
+    private long _adoptedMs;
     private int _reads; // in a row that speak for taking the shard back
     private ConfirmRound? _reclaim; // of the ballot held, where gets made it be taken
 
@@ -283,16 +286,20 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
     }
 
-    // Returns a time at which the value certainly existed. Its lease counts from that time (protocol.md section 11).
+    // Returns an upper bound on the time at which the value was written. The value's lease is measured from this bound, so that
+    // it never expires early (protocol.md section 11).
     private long WrittenByMs(Record record, bool isDecided)
     {
         if (record.Modified.Ballot == Ballot)
             return context.Leases.After(record.Modified.Sequence, context.NowMs);
-        // A decided record predates the promises for this ballot, because one of the promising members had already accepted it.
+        // The record was written under an earlier ballot. If it is known to be chosen, a member of the promising quorum accepted
+        // it before promising this ballot, so it existed when the promises were complete. Otherwise a deposed owner may have
+        // written it just now, and the current time is the only safe bound.
         if (record.Version.Ballot != Ballot)
             return isDecided ? _confirmedMs!.Value : context.NowMs;
-        // This owner rewrote the value of an earlier owner and then evicted it. The time of the rewrite alone would be a safe
-        // bound, but every further rewrite would restart the lease.
+        // This owner rewrote an earlier owner's value under its own ballot and later evicted the key from its cache. The time of
+        // the rewrite is a safe bound, but using it alone would restart the lease at every further rewrite. The value also
+        // existed by the later of the takeover and the last adoption of a lease, so use the earlier of the two bounds.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
         return Math.Min(inheritedMs, context.Leases.After(record.Version.Sequence, context.NowMs));
     }

@@ -1,13 +1,14 @@
 // ChangeLog.cs - the keys for which one replica has recently stored a new version, in order. Nodes that have watchers follow
 // the logs of all members (protocol.md section 12).
 //
-// WHY       A version reaches every member by an Accept or by anti-entropy, regardless of which node owns the key or fails.
+// WHY       Every member receives each version, by an Accept or by anti-entropy. The logs therefore do not depend on which
+//           node owns the key or which node fails.
 // WATCH     an entry says nothing about what is decided. It is told once it is synced, like every answer of the replica.
 namespace Firecloud.Protocol;
 
 /// <summary>The bounds of a <see cref="ChangeLog"/>.</summary>
 /// <param name="MaxEntries">
-/// The number of entries kept while a node follows the log. The default holds seconds of writes at full load.
+/// The number of entries kept while a node follows the log. The default holds several seconds of writes at full load.
 /// </param>
 /// <param name="MaxPageBytes">The approximate size of one response. A response holds at least one entry.</param>
 /// <param name="LookBack">The number of entries kept while no node follows the log, and sent to a new follower.</param>

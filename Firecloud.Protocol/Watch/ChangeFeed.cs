@@ -42,8 +42,8 @@ internal sealed class ChangeFeed
     public ulong Log { get; private set; }
 
     /// <summary>
-    /// True if the hub has lost no entry of this member since the watchers last read all their keys. Only such members count
-    /// towards the quorum that makes a watch complete.
+    /// True if the hub has missed no log entry of this member since the watchers last read all their keys. Only such members
+    /// count towards the watch quorum, which is the quorum of logs that guarantees that watchers miss no change.
     /// </summary>
     public bool Counts { get; set; }
 

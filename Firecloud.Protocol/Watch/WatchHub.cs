@@ -3,8 +3,9 @@
 // HOW       It follows the logs of all members. An entry is only a hint: the key is got, as any client gets it, and what that
 //           returns is told. So only chosen values are told, in their order for each key, whoever owns the shard.
 // COMPLETE  A watcher starts by reading its keys from a quorum. A write that this read did not return is logged later by each
-//           member of that quorum, so the hub receives it from any quorum of logs that have had no hole since the read. If no
-//           such quorum remains, all watchers receive a gap and read their keys again.
+//           member of that quorum. Quorums intersect, so the hub receives the write from any quorum of members whose logs it
+//           has followed without losing entries since the read (the watch quorum). If no such quorum remains, all watchers
+//           receive a gap and read their keys again.
 // INPUTS    questions of watchers, pieces of logs, results of gets, ticks. Each may come late, twice or never, but for results.
 // OUTPUTS   Questions to members, Gets, Answers: the driver takes them after each input.
 namespace Firecloud.Protocol;
@@ -45,7 +46,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private const int WatchersPerMs = 20; // more of them wait longer
     private const long AnswerMs = 200; // that members in reach have, before somebody begins without them
     private const long SettleMs = 1000;
-    private const long PollAbsentMs = 5000; // how long a key without a record is polled after its latest log entry
+
+    // How long the hub keeps polling a key that has no record, measured from the key's latest log entry.
+    private const long PollAbsentMs = 5000;
     private const int MostTold = 64 * 1024;
     private const int MostMissed = 1 << 20; // bytes of keys in one answer
 
@@ -168,8 +171,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         BeginAnew(nowMs);
     }
 
-    // A log's first page can arrive after watchers have started. The member counts towards the watch quorum if the page reaches
-    // back to their start.
+    // Returns true if a member's first log page reaches back to the time at which the watchers started. The first page can arrive
+    // after that time, and the member counts towards the watch quorum only if no entry in between is missing.
     private bool CoversWatch(ChangesAnswer page, long nowMs) =>
         (page.After == 0 && nowMs - page.AgeMs <= _beganMs)
         || _firstToken?.Places.Contains(new LogPlace(page.From, page.Log, page.After)) == true;
@@ -184,8 +187,9 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _refusedMs = result.Kind == ResultKind.Done ? null : _refusedMs ?? nowMs;
         if (result.Kind == ResultKind.Done)
         {
-            // A key without a record has either a purged tombstone or an undecided first write. The hub stops polling both after
-            // a while. If the write is chosen later, another member logs it, and that entry makes the key pending again.
+            // If a logged key has no record, either its tombstone was purged or its first write is not chosen yet. The hub cannot
+            // distinguish these cases, so it stops polling the key after PollAbsentMs. No change is lost: if the write is chosen
+            // later, another member logs it, and that entry makes the hub read the key again.
             var isGone = result.Chosen.IsNone && pending.ReadStartedMs - pending.LastEntryMs >= PollAbsentMs;
             var isSettled = isGone || _rules.IsSettled(result.Chosen, pending.Newest);
             Tell(key, _rules.WatchTells(result, pending.Newest), isGone);
@@ -293,8 +297,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private void Consider(ChangeFeed feed, long place, in Change change)
     {
-        // Only members that count towards the watch quorum are considered, because they log every change. A restarted member
-        // would add the old changes that it copies by anti-entropy.
+        // Ignore entries from members that do not count towards the watch quorum. The members that count log every change between
+        // them, and the log of a restarted member would only add old changes that it copies by anti-entropy.
         if (!feed.Counts || ReservedKeys.Contains(change.Key) || !_channels.Has(change.Key))
             return;
         if (_told.TryGetValue(change.Key, out var told) && _rules.ReportedUpTo(told.Chosen, told.Abandoned) >= change.Version)

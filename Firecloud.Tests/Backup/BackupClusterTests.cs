@@ -17,7 +17,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 
     public void Dispose() => Directory.Delete(_folder, recursive: true);
 
-    // Replicas keep an expired record for at least a second, and a restore would restart its sliding expiration.
+    // Replicas keep an expired record for at least a second. The backup must omit such a record, because a restore would restart
+    // its sliding expiration and revive the key.
     [Fact]
     public async Task Backup_omits_a_sliding_entry_that_has_expired_but_is_still_stored()
     {

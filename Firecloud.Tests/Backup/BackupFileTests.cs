@@ -9,7 +9,8 @@ namespace Firecloud.Tests.Backup;
 
 public sealed class BackupFileTests : IDisposable
 {
-    // These files must stay readable. Never change them; add a new one for each new format.
+    // These constants are hex dumps of backup files that every future version must be able to read. Never change them; add a new
+    // constant for each new format.
     private const string Format1 =
         "46495245434C424B01000000011C0000006605369CB87D3DDFC100000000000000F6A1ABFEF9620180020203613A31020362"
         + "3A3201022900000039BC6C381DE148A70161013101AC02020900000000000000050001620001AC0202090000000000000006"

@@ -1,4 +1,5 @@
-// RecordRoundTripTests.cs - a record passes through every step of backup and restore, or export and import, without a network.
+// RecordRoundTripTests.cs - checks, without a network, that a record keeps its attributes through backup and restore and through
+// export and import.
 using System.Collections.Concurrent;
 using System.Reflection;
 using CsCheck;
@@ -17,7 +18,8 @@ public sealed class RecordRoundTripTests : IDisposable
     private const long WrittenAtMs = 1_700_000_000_000;
     private const long RestoredAtMs = 1_800_000_000_000;
 
-    // The restored cluster assigns new versions, and the deduplication state is only valid in the cluster that created it.
+    // These properties are excluded from the comparison, because the restored cluster assigns new versions and the deduplication
+    // state is valid only in the cluster that created it.
     private static readonly string[] ClusterSpecific =
     [
         nameof(Record.Version),
@@ -29,7 +31,8 @@ public sealed class RecordRoundTripTests : IDisposable
         nameof(Record.Previous),
     ];
 
-    // A property that is added to Record is compared automatically, and the test fails until Writes generates it.
+    // The properties to compare are found by reflection, so that a new property of Record is covered automatically. The test then
+    // fails until the Writes generator produces a non-default value for that property.
     private static readonly PropertyInfo[] Attributes =
     [
         .. typeof(Record)
@@ -81,7 +84,8 @@ public sealed class RecordRoundTripTests : IDisposable
             var saved = Read(source, path);
             var restored = Stored(Apply((asJson ? ThroughJson(saved) : ThroughFile(saved)).ToPut(), RestoredAtMs));
 
-            // A lease restarts at the restore, as if the same write were made then. Nothing else depends on the time.
+            // A restore restarts a lease, so the expected record is the result of the same write at the time of the restore. No
+            // other attribute depends on the time of the write.
             var expected = Stored(Apply(write, RestoredAtMs));
             Assert.Equal(Attributes.Select(a => Describe(a, expected)), Attributes.Select(a => Describe(a, restored)));
             foreach (var attribute in Attributes.Where(a => Describe(a, expected) != Describe(a, Record.None)))

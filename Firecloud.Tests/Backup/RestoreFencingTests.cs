@@ -16,7 +16,7 @@ public sealed class RestoreFencingTests : IDisposable
     public void Dispose() => Directory.Delete(_directory, recursive: true);
 
     [Fact]
-    public async Task Restore_issues_higher_tokens_after_a_master_move_and_a_forced_recovery_in_each_generation()
+    public async Task Restore_keeps_fencing_tokens_increasing_when_the_old_cluster_raised_its_epoch_after_the_backup()
     {
         var (backup, lastToken) = (default(string), "");
         for (var generation = 0; generation < 3; generation++)
@@ -114,7 +114,8 @@ public sealed class RestoreFencingTests : IDisposable
         Assert.True(imported >= restored + Epochs.RestoreJump, $"The epochs are {restored} and {imported}.");
     }
 
-    // Each call uses a new client, so that the result cannot depend on what the restoring client remembers.
+    // Acquires the lock and checks that its fencing token is higher than the given one. Each call uses a new client, so that the
+    // result cannot depend on state cached by the client that ran the restore.
     private static async Task<string> LockAsync(TestCluster cluster, string above)
     {
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));

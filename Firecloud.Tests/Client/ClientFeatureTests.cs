@@ -86,7 +86,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
     }
 
     [Fact]
-    public async Task Null_array_means_absent_in_CompareAndSet_and_is_rejected_by_Put()
+    public async Task CompareAndSet_treats_a_null_array_as_absent_and_Put_rejects_it()
     {
         var (none, hour) = (default(byte[])!, Expiry.After(TimeSpan.FromHours(1)));
         Assert.True((await _client.CompareAndSetAsync("null array", none, "v", hour)).Result.Swapped);

@@ -49,7 +49,7 @@ public sealed class LearnedMembershipTests
     }
 
     [Fact]
-    public async Task Refused_watch_is_logged_and_degrades_the_health_check_until_it_ends()
+    public async Task Client_logs_a_refused_watch_and_reports_degraded_health_until_the_watch_ends()
     {
         await using var cluster = await TestCluster.StartAsync([1]);
         var logged = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
@@ -62,7 +62,7 @@ public sealed class LearnedMembershipTests
         await using var services = Services(client, new ConfigurationBuilder().AddConfiguration(configuration).Build());
         using var stop = new CancellationTokenSource();
         var changes = new WatchOptions { OnlyChanges = true };
-        // One client may watch 512 prefixes at a node.
+        // Start 513 watches so that one is refused, because a node allows each client to watch at most 512 prefixes.
         var watches = Task.WhenAll(
             Enumerable.Range(0, 513).Select(i => client.WatchAsync($"{i}:", changes, stop.Token).CountAsync(stop.Token).AsTask())
         );
@@ -81,7 +81,7 @@ public sealed class LearnedMembershipTests
     }
 
     [Fact]
-    public async Task Configuration_that_cannot_be_watched_fails_the_start_or_degrades_the_health_check()
+    public async Task AddFirecloud_throws_or_degrades_the_health_check_when_the_configuration_cannot_be_watched()
     {
         var invalid = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("nowhere"), patience: TimeSpan.Zero);
         Assert.Throws<ArgumentException>(invalid.Build);

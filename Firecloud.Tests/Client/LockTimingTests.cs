@@ -8,7 +8,7 @@ using static Firecloud.Tests.Client.ScriptedNode;
 
 namespace Firecloud.Tests.Client;
 
-/// <summary>Lock holders whose responses are late or lost. The lease is 10 s on a fake clock.</summary>
+/// <summary>Tests locks when responses are late or lost. The tests use a 10 s lease and a fake clock.</summary>
 public sealed class LockTimingTests : IAsyncLifetime
 {
     private static readonly LockOptions Once = new()
@@ -114,7 +114,7 @@ public sealed class LockTimingTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task AkkaLease_release_removes_an_unconfirmed_grant_and_the_next_attempt_uses_a_new_name()
+    public async Task AkkaLease_release_removes_an_unconfirmed_grant_and_the_next_attempt_uses_a_new_holder_name()
     {
         using var lease = NewLease();
         var acquiring = lease.Acquire();

@@ -49,7 +49,7 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 
     [Fact]
-    public async Task Sent_write_is_refused_only_by_its_gateway()
+    public async Task Client_reports_a_sent_write_as_refused_only_when_its_gateway_confirms_that_it_was_not_applied()
     {
         var rejected = _node.Client.PutAsync("k", "v").AsTask();
         _bench.Gateway.Submit(await _node.NextAsync());
@@ -95,7 +95,7 @@ public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixtur
     [InlineData("terminate the ActorSystem")]
     [InlineData("dispose, then run a batch")]
     [InlineData("dispose twice")]
-    public async Task Client_shutdown_never_refuses_an_applied_increment(string shutdown)
+    public async Task Client_shutdown_never_reports_an_applied_increment_as_refused(string shutdown)
     {
         using var system = ActorSystem.Create("application", "akka.loglevel = OFF\nakka.stdout-loglevel = OFF");
         var client = FirecloudClient.For(system, fixture.Cluster.NameOf(0));

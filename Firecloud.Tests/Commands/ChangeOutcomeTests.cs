@@ -22,7 +22,9 @@ public sealed class ChangeOutcomeTests : IDisposable
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
 
-    /// <summary>Resets the exit code, which a removed node sets on the test process.</summary>
+    /// <summary>
+    /// Resets the exit code of the test process, because an in-process node sets it when the node is removed from the cluster.
+    /// </summary>
     public void Dispose() => Environment.ExitCode = 0;
 
     [Fact]
@@ -120,7 +122,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     }
 
     [Fact]
-    public async Task Restore_and_import_are_unknown_when_they_fail_after_writing()
+    public async Task Restore_and_import_report_an_unknown_outcome_when_they_fail_after_writing()
     {
         using var work = new WorkFolder();
         await using var cluster = await TestCluster.StartAsync([1]);
@@ -153,7 +155,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     }
 
     [Fact]
-    public async Task AdminCommand_is_unknown_only_when_it_was_sent_and_got_no_response()
+    public async Task AdminCommand_reports_an_unknown_outcome_only_when_it_was_sent_and_got_no_response()
     {
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
         var config = ConfigurationFactory.ParseString(

@@ -55,7 +55,7 @@ public sealed class ChangeTrackerTests
     [InlineData("Pending", "b:1", "voting")]
     [InlineData("Reached", "a:1", "voting")]
     [InlineData("Abandoned", "a:1", "failed")]
-    public void OfRecovery_is_reached_only_when_the_forced_node_votes(string expected, string node, string state) =>
+    public void OfRecovery_returns_Reached_only_when_the_recovering_node_votes(string expected, string node, string state) =>
         Assert.Equal(expected, $"{ChangeTracker.OfRecovery(node, Status(state)).State}");
 
     [Theory]

@@ -68,7 +68,8 @@ public sealed class StartupChecksTests : IDisposable
         var before = Snapshot();
         var runs = await Task.WhenAll(DoctorAsync(data, "firecloud.shards = 7"), DoctorAsync(data, ""));
         Assert.Contains("shards, configured are 7", runs[0].Output, StringComparison.Ordinal);
-        // A slow disk or a small kernel buffer is a property of the test machine, so only startup failures are excluded.
+        // The doctor may legitimately report a slow disk or a small kernel buffer on the test machine. The test therefore accepts
+        // exit code 1 and asserts only that no startup check failed.
         Assert.True(runs[1] is { ExitCode: 0 or 1, Errors: "" }, $"{runs[1]}");
         Assert.DoesNotContain("before you start the node", runs[1].Output, StringComparison.Ordinal);
         Assert.Equal(before, Snapshot());

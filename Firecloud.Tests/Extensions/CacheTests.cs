@@ -107,7 +107,7 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     }
 
     [Fact]
-    public async Task Sliding_entry_is_a_miss_on_every_read_path_after_its_absolute_expiration()
+    public async Task Cache_misses_on_every_read_path_when_a_sliding_entry_is_past_its_absolute_expiration()
     {
         Func<string, Task<bool>>[] reads =
         [
@@ -131,7 +131,8 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             await _cache.SetAsync(_key, [7], options);
             Assert.True(await isHit(_key));
 
-            // Moves the absolute expiration into the past, while the sliding expiration still keeps the record.
+            // Rewrite the stored entry with an absolute expiration in the past and a long sliding expiration, so that the entry
+            // has expired for the cache but still exists in the cluster.
             var record = (await _client.GetAsync($"cache:{_key}")).Result!.Value.ToArray();
             BinaryPrimitives.WriteInt64LittleEndian(record.AsSpan(1), DateTimeOffset.UtcNow.ToUnixTimeMilliseconds() - 1);
             await _client.PutAsync($"cache:{_key}", record, Expiry.WhenIdleFor(TimeSpan.FromHours(1)));

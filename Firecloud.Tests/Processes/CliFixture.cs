@@ -30,7 +30,10 @@ public sealed class CliFixture : IAsyncLifetime
         Directory.Delete(_root, recursive: true);
     }
 
-    /// <summary>Describes a script that runs in an empty directory with default signal dispositions. $FC is the CLI.</summary>
+    /// <summary>
+    /// Creates the start info for a bash script that runs in an empty directory with default signal dispositions. The script
+    /// invokes the Firecloud CLI as $FC.
+    /// </summary>
     internal ProcessStartInfo Script(string script)
     {
         var info = Command.Program("env", "--default-signal", "bash", "-c", script);

@@ -24,7 +24,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Watch_prints_lossless_JSON_and_ends_when_its_reader_has_gone()
+    public async Task Watch_prints_lossless_JSON_and_exits_when_its_output_pipe_is_closed()
     {
         Assert.True((await cli.Client.PutAsync((byte[])[.. "json"u8, 0xFF], "a\nb")).IsDone);
         var result = await cli.RunAsync("$FC watch json --json | head -n 2; exit ${PIPESTATUS[0]}");
@@ -73,12 +73,13 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
         var clock = Stopwatch.StartNew();
         await command.SignalAsync("TERM");
         Assert.Equal(code, await command.ExitCodeAsync());
-        // A command that ignores the signal is ended after 3 s.
+        // The command must exit in less than 3 s. After 3 s, the cleanup timeout would end even a command that ignores the
+        // signal.
         Assert.InRange(clock.Elapsed.TotalSeconds, 0, 2.9);
     }
 
     [Fact]
-    public async Task Put_stores_a_value_that_looks_like_help_or_rejects_it()
+    public async Task Put_stores_slash_h_as_a_value_and_rejects_dash_h_instead_of_showing_help()
     {
         var result = await cli.RunAsync("$FC put help /h; $FC put help -h; echo $?");
         Assert.Equal("done\n2\n", result.Output);
@@ -89,7 +90,8 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     public async Task Put_ends_silently_on_a_signal_while_it_reads_its_input()
     {
         using var put = cli.Start("exec $FC put blocked --stdin");
-        await put.TypeAsync(new string('x', 200_000)); // exceeds the pipe's capacity, so the command is reading afterwards
+        // The input exceeds the pipe's capacity, so this write completes only after the command has started reading.
+        await put.TypeAsync(new string('x', 200_000));
         await put.SignalAsync("TERM");
         Assert.Equal((143, ""), (await put.ExitCodeAsync(), await put.ErrorsAsync()));
         Assert.Null((await cli.Client.GetAsync("blocked")).Result);

@@ -9,7 +9,7 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     [Theory]
     [InlineData("TERM", 143)]
     [InlineData("HUP", 129)]
-    public async Task Lock_is_held_until_a_signalled_step_has_cleaned_up(string signal, int code)
+    public async Task Lock_is_held_after_a_signal_until_a_child_process_has_finished_its_cleanup(string signal, int code)
     {
         using var job = cli.Start(
             """
@@ -55,10 +55,10 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     }
 
     [Fact]
-    public async Task Lock_command_dies_when_firecloud_is_killed()
+    public async Task Lock_kills_the_running_program_when_the_firecloud_process_is_killed()
     {
-        // The watchdog is armed just after the command starts. The command stops itself, and only the supervisor resumes it, so
-        // its output proves that supervision has begun.
+        // The test must not kill firecloud before the watchdog is armed, which happens just after the command starts. The command
+        // therefore stops itself first. Only the supervision loop resumes it, so its output proves that the watchdog is armed.
         using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 40 & echo pid $!; wait'");
         var step = await job.ReadAfterAsync("pid ");
         await job.SignalAsync("KILL");

@@ -66,7 +66,8 @@ public sealed class SecretTests : IAsyncLifetime
 
         var orders = await Command.RunAsync(Command.Host("bootstrap", "--node", _addresses[0], "--secret-file", ClientsFile));
         Assert.Contains("Orders need the members' secret", $"{orders}", StringComparison.Ordinal);
-        Assert.Equal(3, orders.ExitCode); // The probe before the command fails, so the command is never sent.
+        // The outcome is refused (exit code 3), because the client's read-only probe fails and the command is never sent.
+        Assert.Equal(3, orders.ExitCode);
         await TestSecrets.WriteAsync(Path.Combine(_folder, "other"), TestSecrets.Other);
         foreach (var arguments in new string[][] { [], ["--secret-file", Path.Combine(_folder, "other")] })
         {

@@ -1,4 +1,4 @@
-// EpochsTests.cs - the bounds that docs/runbook.md states under "Fencing tokens after data loss".
+// EpochsTests.cs - checks the bounds that docs/runbook.md states under "Fencing tokens after data loss".
 using CsCheck;
 using Firecloud.Protocol;
 using Xunit;
@@ -12,7 +12,7 @@ public class EpochsTests
     private static readonly Gen<uint> AnyEpoch = Gen.OneOf(Gen.UInt[1, 100], Gen.UInt[1, uint.MaxValue]);
 
     [Fact]
-    public void AfterRestore_exceeds_255_forced_recoveries_and_1023_steps_whatever_the_clocks_show() =>
+    public void AfterRestore_skips_more_epochs_than_255_forced_recoveries_and_1023_membership_steps_for_any_clock() =>
         Gen.Select(AnyEpoch, Gen.DateTimeOffset, Gen.DateTimeOffset)
             .Sample(
                 (epoch, savedAt, now) => AfterRestore(epoch, savedAt, now) > epoch + (255L * Epochs.ForcedRecoveryJump) + 1023
@@ -36,7 +36,7 @@ public class EpochsTests
     }
 
     [Fact]
-    public void AfterRestore_allows_7900_successive_generations()
+    public void AfterRestore_stays_within_the_epoch_limit_for_7900_successive_restores()
     {
         var epoch = 1L;
         for (var generation = 0; generation < 7900; generation++)

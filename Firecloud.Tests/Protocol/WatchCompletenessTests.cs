@@ -12,8 +12,8 @@ public sealed class WatchCompletenessTests
 
     private readonly HubBench _bench = new(Rules.Protocol);
 
-    // A gap must be reported even if the responses are complete, because the same write may be in the part of each member's log
-    // that was lost to the overflow.
+    // Each member's log overflows at a different time. The hub must report a gap even if every response is marked complete,
+    // because each member may have logged the same write in the part of its log that was lost.
     [Theory]
     [InlineData(false, 5)]
     [InlineData(true, 5)]
@@ -37,7 +37,8 @@ public sealed class WatchCompletenessTests
         Assert.True(_bench.GoOn(begun) is { Begins: true, Missed: null });
     }
 
-    // The first response of member 0 arrives after the watch has started, and then member 1 restarts.
+    // The first response of member 0 arrives after the watch has started, and then member 1 restarts. The hub can avoid a gap
+    // only if member 0 counts towards the watch quorum, which requires its log to reach back to the start of the watch.
     [Theory]
     [InlineData(0, 60_000, false)]
     [InlineData(5000, 60_000, true)]
@@ -99,7 +100,8 @@ public sealed class WatchCompletenessTests
         Assert.Empty(_bench.Gets);
     }
 
-    // The members that accepted the write may be unreachable, or their log entries may be lost.
+    // A repaired record must be logged, because watchers may have no other way to learn of the write: the members that accepted
+    // it may be unreachable, or their log entries may be lost.
     [Fact]
     public void Replica_logs_a_record_that_it_receives_by_repair()
     {

@@ -44,7 +44,7 @@ public sealed class WatchHubTests
     }
 
     [Fact]
-    public void WatchHub_reports_no_gap_while_the_members_without_holes_are_a_quorum()
+    public void WatchHub_reports_no_gap_while_a_quorum_of_members_has_lost_no_log_entries()
     {
         var bench = new HubBench(Rules.Protocol);
         var begun = bench.Begin();

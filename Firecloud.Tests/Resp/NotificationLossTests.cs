@@ -19,7 +19,7 @@ public sealed class NotificationLossTests
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(25);
 
     [Fact]
-    public async Task Channels_at_a_partitioned_node_deliver_the_change_or_signal_a_gap_or_close()
+    public async Task Notification_channels_deliver_the_change_or_signal_a_gap_or_close_when_their_node_is_partitioned()
     {
         await using var cluster = await RespCluster.StartAsync("", Http, [1, 1, 1]);
         await using var web = await WebServer.StartAsync(cluster.Nodes.System(1), cluster.Nodes.Node(1));
@@ -83,7 +83,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task Refused_FIRECLOUD_WATCH_keeps_the_earlier_watch()
+    public async Task FIRECLOUD_WATCH_keeps_the_previous_watch_when_a_new_one_is_refused()
     {
         await using var cluster = await RespCluster.StartAsync("", 1);
         var (clients, number) = (new List<RespTestClient>(), 0);
@@ -101,7 +101,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task Subscriptions_that_can_never_deliver_are_refused()
+    public async Task Subscription_commands_are_refused_when_they_could_never_deliver_a_notification()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         await using var cluster = await RespCluster.StartAsync($"users = [\"bob {hash} read app:\"]", Http, [1]);
@@ -133,7 +133,7 @@ public sealed class NotificationLossTests
     }
 
     [Fact]
-    public async Task FIRECLOUD_WATCH_delivers_every_key_to_a_slow_client_or_closes()
+    public async Task FIRECLOUD_WATCH_delivers_every_key_or_closes_the_connection_when_the_client_is_slow()
     {
         const int keys = 300;
         await using var cluster = await RespCluster.StartAsync("", 1);
@@ -223,7 +223,7 @@ public sealed class NotificationLossTests
         }
     }
 
-    // The task completes when the entry is evicted.
+    // Adds an entry to the cache and returns a task that completes when the entry is evicted.
     private static Task CacheEntry(MemoryCache memory)
     {
         var evicted = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);

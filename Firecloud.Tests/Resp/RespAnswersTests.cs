@@ -91,7 +91,8 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
             Assert.Equal(ResultKind.Done, (await cluster.Nodes.RunAsync(0, "k", sliding)).Kind);
             foreach (var command in commands.Split(", "))
                 Assert.DoesNotMatch("^-", await client.AskAsync(command.Split(' ')));
-            // Only a value with a sliding expiration can be renewed.
+            // Check that the command kept the sliding expiration by renewing the key. A renewal is applied only to a value that
+            // has a sliding expiration.
             if ((await cluster.Nodes.RunAsync(0, key, renew)).Outcome != Outcome.Applied)
                 dropped.Add(commands);
         }

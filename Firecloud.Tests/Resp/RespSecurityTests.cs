@@ -86,7 +86,7 @@ public sealed class RespSecurityTests
         Assert.Null(off.Server(0).WhyNot(IPAddress.Parse("192.0.2.1")));
         await using var users = await RespCluster.StartAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
         Assert.Null(users.Server(0).WhyNot(IPAddress.Parse("192.0.2.1")));
-        // Configuring users lets remote clients connect, but anonymous access stays local.
+        // Configuring users allows remote clients to connect, but anonymous access remains limited to local clients.
         await using var both = await RespCluster.StartAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
             "firecloud.anonymous-access = read",

@@ -131,7 +131,8 @@ public sealed class RespTlsTests : IDisposable
         using var known = Signed(_authority, "app");
         using var lost = Signed(_authority, "app");
         await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
-        // Kubernetes mounts files as symbolic links, whose own timestamp does not change.
+        // Access the revocation list through a symbolic link, as Kubernetes does for mounted files. The server must detect the
+        // update although the link's own timestamp does not change.
         var link = File.CreateSymbolicLink(Path.Combine(_folder, "link.pem"), RevokedFile).FullName;
         var tls = await TlsAsync($"client-crl = \"{link}\", subject-is-user = on");
         await using var cluster = await RespCluster.StartAsync(
@@ -160,7 +161,7 @@ public sealed class RespTlsTests : IDisposable
     }
 
     [Fact]
-    public async Task Certificate_grants_nothing_after_the_last_user_is_removed()
+    public async Task Client_certificate_grants_no_access_when_no_users_are_configured()
     {
         await using var cluster = await RespCluster.StartAsync(await TlsAsync("subject-is-user = on"), 1);
         using var app = Signed(_authority, "app");

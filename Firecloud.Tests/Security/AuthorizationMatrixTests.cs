@@ -73,7 +73,7 @@ public sealed class AuthorizationMatrixTests
     [InlineData("firecloud.anonymous-access = read", "read", "read")]
     [InlineData("firecloud.resp.users = [\n]", "none", "none")] // The last user was removed.
     [InlineData("firecloud { resp.users = [], anonymous-access = auto }", "none", "none")]
-    public async Task Listeners_allow_exactly_the_actions_of_the_credential(string settings, string anonymous, string kv739)
+    public async Task Listeners_allow_only_the_actions_that_a_credential_grants(string settings, string anonymous, string kv739)
     {
         var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000).ToString();
         await using var cluster = await TestCluster.StartAsync(
@@ -117,9 +117,10 @@ public sealed class AuthorizationMatrixTests
         Assert.True(failures.Count == 0, string.Join('\n', failures));
     }
 
-    // The transport normally drops these messages. The test widens client-paths to show that the node checks them too.
+    // The transport normally drops messages from clients to the master actor. The test adds that actor to client-paths, to verify
+    // that the node also checks authorization itself.
     [Fact]
-    public async Task Udp_admin_commands_require_the_members_secret_whatever_anonymous_access_allows()
+    public async Task Udp_admin_commands_require_the_members_secret_even_when_anonymous_access_is_admin()
     {
         await using var cluster = await TestCluster.StartAsync(
             [1],

@@ -59,7 +59,7 @@ public sealed class StartFailsClosedTests : IDisposable
     [InlineData(HoconAddMode.Prepend, true, true)]
     [InlineData(HoconAddMode.Append, false, true)]
     [InlineData(HoconAddMode.Prepend, false, false)]
-    public async Task WithFirecloudNode_uses_a_secret_from_other_HOCON_or_fails(HoconAddMode mode, bool isFirst, bool fails)
+    public async Task WithFirecloudNode_never_ignores_a_secret_in_other_HOCON(HoconAddMode mode, bool isFirst, bool fails)
     {
         const string Secret = $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]";
         var node =

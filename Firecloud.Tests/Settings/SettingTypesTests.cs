@@ -198,7 +198,8 @@ public sealed partial class SettingTypesTests : IDisposable
             yield return (section, Marker);
     }
 
-    // These values have the right shape, but are not a boolean, number, size or duration.
+    // Returns values that have the right shape (list or single value) for the setting, but are not a valid boolean, number, size
+    // or duration.
     private static string[] WrongContent(string path, HoconValue value) =>
         path.EndsWith("serializers", StringComparison.Ordinal) || path == "firecloud.votes" ? [$"[{Marker}]"]
         : !value.IsString() ? []

@@ -71,7 +71,7 @@ internal sealed class FaultInjector
                 SlowSomebody();
                 break;
             case Faults.Stall when _world.Network.StalledUntilMs == 0:
-                // Node 0 is the master in most configurations, and therefore the owner of most shards.
+                // Prefer to stall node 0, because it is the master in most configurations and therefore owns most shards.
                 _world.Network.Stall(_random.OneIn(4) ? node.Id : 0, _world.NowMs + _random.Next(6000, 10_000));
                 break;
             case Faults.IsolateOwner:

@@ -70,6 +70,8 @@ internal sealed class SimHub(Simulation world, SimNode node, Replica replica)
 
     private void Tell(Got got) => world.Network.Send(node.Id, node.Id, got, _configuration.Epoch);
 
-    /// <summary>The result of a get, on its way through the local mailbox. Like every local message, it has no epoch.</summary>
+    /// <summary>
+    /// A local message that delivers the result of a get to the hub. Like every local message, it has no epoch.
+    /// </summary>
     public sealed record Got(Key Key, OperationResult Result);
 }

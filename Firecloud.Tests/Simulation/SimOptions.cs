@@ -41,7 +41,9 @@ internal enum Faults
     /// <summary>Most types of messages from one node are delayed for 6 to 10 seconds, while the other types pass.</summary>
     Stall = 16384,
 
-    /// <summary>The latest owner of shard 0 loses all its links and does not notice it. All other links are restored.</summary>
+    /// <summary>
+    /// Partitions the latest owner of shard 0 from all other nodes without that owner detecting it, and restores all other links.
+    /// </summary>
     IsolateOwner = 32768,
 }
 

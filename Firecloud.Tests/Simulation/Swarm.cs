@@ -330,8 +330,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         );
 
     /// <summary>
-    /// Change logs hold a few entries and send one per page, so that they overflow whenever a watcher lags. In half of the runs
-    /// slow syncs under a steady load are the only cause, and the logs overflow one after another.
+    /// Uses tiny change logs with one entry per page, so that the logs overflow whenever a watcher lags. Half of the runs inject
+    /// no faults and use slow syncs under a steady load, which makes the logs overflow one after another.
     /// </summary>
     public static Swarm Overflowing { get; } = new("overflowing", (drawn, r) =>
         {
@@ -343,7 +343,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
                 Weights = [1, 6, 1, 1, 0, 0, 0, 1],
                 CallEvery = r.Pick(2, 10, 30),
                 CompareEvery = r.Pick(100, 1000),
-                // Otherwise tombstones are never purged, and their periodic rewrites overflow the logs forever.
+                // Keep this limit high enough to purge tombstones. Otherwise their periodic rewrites overflow the logs forever.
                 Proposer = drawn.Proposer with
                 {
                     MaxLingering = 100,
@@ -402,7 +402,9 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Leases outlast takeovers, deposed owners keep writing, and owners evict every idle key.</summary>
+    /// <summary>
+    /// Tests leases that outlast a takeover, while deposed owners keep writing and owners evict every idle key.
+    /// </summary>
     public static Swarm Leasing { get; } =
         new("leasing", (drawn, r) =>
             Deceived.Focus(drawn, r) with

@@ -240,7 +240,8 @@ internal sealed class Workload(Simulation world)
 
     private Operation Choose(int place)
     {
-        // The leases of an isolated owner matter most, because the next owner finds them undecided.
+        // Always write a lease at an isolated node. This produces the most important case, in which the next owner finds a lease
+        // that is not known to be chosen.
         if (world.Options.Leasing > 0 && (world.Network.IsIsolated(place) || _random.Chance(world.Options.Leasing)))
             return ChooseLease();
         if (_random.Chance(world.Options.Expiring))

@@ -87,7 +87,8 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         var version = (await client.PutAsync("sliding", "one", Expiry.WhenIdleFor(TimeSpan.FromMinutes(10)))).Result;
         var edited = await PutAsync("/api/v1/keys/sliding?expiresMs=keep", "two", version.ToString());
 
-        // A renewal writes a new version only if the expiration is still a sliding one.
+        // Check that the key kept its sliding expiration by renewing it. A renewal writes a new version only if the expiration is
+        // sliding.
         var renewed = (await client.GetAndRenewAsync("sliding")).Result!;
         Assert.Equal("two", renewed.Text);
         Assert.NotEqual(edited, renewed.Version.ToString());

@@ -49,7 +49,8 @@ internal static class Escaping
             _ => @"\x" + value.ToString("x2", CultureInfo.InvariantCulture),
         };
 
-    // Format characters include the bidirectional overrides. The two joiners are part of ordinary text in several scripts.
+    // Unicode format characters are escaped, because they include the bidirectional overrides, which can reorder displayed text.
+    // The zero-width non-joiner and joiner are exempt, because several scripts use them in ordinary text.
     private static bool IsVisible(Rune rune) =>
         Rune.GetUnicodeCategory(rune) switch
         {

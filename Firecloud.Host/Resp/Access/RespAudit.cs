@@ -20,7 +20,9 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log)
     /// <param name="error">The first error of its answer; null: none.</param>
     public void Note(CommandCall call, string? error)
     {
-        // If EXEC has no results for its commands, they share its outcome. A null reply means that the watched key changed.
+        // If EXEC ended without individual results for its queued commands, audit each of them with the outcome of EXEC. If EXEC
+        // returned no error in that case, it returned null because the watched key changed, so the commands are audited as
+        // aborted.
         if (call.Session.Executing is { } commands)
         {
             call.Session.Executing = null;
@@ -76,7 +78,8 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log)
             _logins.Say(text + ", unchecked: a password that was wrong before, or too many"); // as often as somebody likes
     }
 
-    // Spaces are escaped too, so that one key cannot pass for several keys or for the text of another entry.
+    // Formats a key or name for the audit log. Spaces are escaped as well as control characters, so that one key cannot be
+    // mistaken for several keys or for the text of another entry.
     private static string Word(byte[] bytes) =>
         bytes.Length <= MaxName ? Escaping.Word(bytes) : $"{Escaping.Word(bytes.AsSpan(0, MaxName))}…";
 

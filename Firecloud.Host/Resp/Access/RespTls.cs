@@ -18,7 +18,8 @@ internal sealed class RespTls
     private readonly X509Certificate2Collection? _clientCa;
     private readonly RevocationLists? _revoked;
 
-    // Clients send their intermediate CAs only in the handshake, but RevocationMonitor needs them later.
+    // Caches the intermediate CA certificates that clients present. Clients send them only during the handshake, but
+    // RevocationMonitor needs them later to revalidate established connections.
     private readonly ConcurrentDictionary<string, X509Certificate2> _intermediates = new();
 
     private RespTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revoked) =>
@@ -127,7 +128,8 @@ internal sealed class RespTls
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            // Any failure rejects the certificate. An exception would end the process when RevocationMonitor's timer calls this.
+            // Treat any exception as a rejection of the certificate. RevocationMonitor calls this method from a timer, where an
+            // unhandled exception would end the process.
             return $"the revocation lists can't be read (firecloud.resp.tls.client-crl): {e.Message}";
         }
     }

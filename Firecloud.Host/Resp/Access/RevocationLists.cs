@@ -59,7 +59,8 @@ internal sealed class RevocationLists(string file)
     {
         lock (_lock)
         {
-            // The timestamp is not reliable: it does not change when the target of a symbolic link does.
+            // Detect changes by comparing the content rather than the timestamp. If the file is a symbolic link, its timestamp
+            // stays the same when its target changes.
             var content = File.ReadAllBytes(file);
             if (_lists.Count > 0 && content.AsSpan().SequenceEqual(_content))
                 return _lists;

@@ -34,7 +34,8 @@ internal static class CommandRules
             : null;
     }
 
-    // Commands inside MULTI and scripts pass through here too, before they are queued or run.
+    // Checks the user's rights for a command. Commands inside MULTI and scripts are also checked here, before they are queued or
+    // run.
     private static string? Authorize(CommandCall call)
     {
         var (spec, user) = (call.Spec, call.Session.User);

@@ -149,7 +149,8 @@ internal static class ConnectionCommands
         var (server, session) = (call.Server, call.Session);
         if (!server.Users.Any)
         {
-            // As in Redis, the default user accepts any password if no users exist. It only has the anonymous rights.
+            // As in Redis, the default user accepts any password if no users are configured. Such a login grants only the rights
+            // of an anonymous client.
             return session.Anonymous is null ? new Login(null, $"{RespErrors.WrongPassword} {AccessPolicy.Remedy}", false)
                 : name == session.Anonymous.Name ? new Login(session.Anonymous, null, false)
                 : new Login(null, RespErrors.WrongPassword, false);

@@ -181,7 +181,8 @@ internal static class PushCommands
         return Ok(await ApplyAsync(call, [text], () => call.Connection.Pushes.Watch(text)));
     }
 
-    // A change takes effect only after the watches that it needs are established, so a refused command changes nothing.
+    // Applies a change to the connection's subscriptions or tracking only after the watches that the change needs are
+    // established. If a watch cannot be established, the command is refused and changes nothing.
     private static async Task<string?> ApplyAsync(CommandCall call, HashSet<string> needed, Action change)
     {
         var (watches, pushes) = (call.Server.Watches, call.Connection.Pushes);

@@ -223,7 +223,9 @@ internal static class ScanCommands
         }
     }
 
-    /// <summary>Returns the error for a flush, or null if every operation of its last step completed.</summary>
+    /// <summary>
+    /// Returns the error reply for FLUSHALL or FLUSHDB, or null if every operation of the command's last step completed.
+    /// </summary>
     /// <param name="command">The name of the command.</param>
     /// <param name="deleted">The number of keys that the command has deleted so far.</param>
     /// <param name="results">The results of the last step.</param>

@@ -48,7 +48,10 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
     /// <summary>Channels and patterns that it has subscribed to.</summary>
     public int Subscriptions => _channels.Count + _patterns.Count;
 
-    /// <summary>True if the client has a subscription or a watch, so that it has a reason to send nothing.</summary>
+    /// <summary>
+    /// True if the client has a subscription or a watch. Such a client waits for notifications, so it is not idle even if it
+    /// sends no commands.
+    /// </summary>
     public bool IsListening => Subscriptions > 0 || _watched is not null;
 
     /// <summary>The keys that it has to be told of begin so.</summary>
@@ -176,7 +179,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
             return;
         lock (_lock)
         {
-            // CLIENT REPLY OFF suppresses responses, not notifications.
+            // Unmute the writer temporarily, because CLIENT REPLY OFF suppresses only responses and not notifications.
             var wasMuted = writer.IsMuted;
             writer.IsMuted = false;
             while (_waiting.TryDequeue(out var message))
@@ -211,7 +214,8 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
             ForgetAll();
         if (_watched == prefix)
             Add(Watched(new WatchEvent(WatchEventKind.Gap, default, null)), 0);
-        // Pub/sub has no message for a gap. Redis clients treat a lost connection as one, and subscribe again.
+        // Redis pub/sub has no message that reports missed changes, so disconnect the subscriber instead. Redis clients assume
+        // that they have missed messages after a lost connection, and subscribe again.
         if (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix))
             Disconnect("Its subscriptions may have missed changes.");
     }

@@ -32,12 +32,15 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
     private const int MostOfOne = 64;
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
-    // A partitioned node receives no changes, so its followers must not continue to trust their caches.
+    // Fail the watch when it stalls, so that its followers receive a gap. A partitioned node receives no changes, and its
+    // followers would otherwise continue to trust stale caches.
     private static readonly WatchOptions Options = new() { OnlyChanges = true, OnStall = WatchOptions.FailOnStall };
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
-    private readonly Dictionary<IKeyFollower, Dictionary<string, Requester>> _taken = []; // whose quota each prefix uses
+
+    // For each follower, maps each of its prefixes to the requester whose quota the prefix counts against.
+    private readonly Dictionary<IKeyFollower, Dictionary<string, Requester>> _taken = [];
     private readonly UserPrefixes _shares = new(MostPrefixes);
     private readonly CancellationTokenSource _stopping = new();
 
@@ -149,7 +152,8 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
                 {
                     await foreach (var told in client().WatchAsync(prefix, Options, stop))
                     {
-                        // Report a second gap, because followers may have cached keys while the watch was down.
+                        // The watch has recovered from a failure that was already reported as a gap. Report another gap, because
+                        // followers may have cached keys while the watch was down.
                         if (hasFailed)
                             Tell(prefix, Gap);
                         hasFailed = false;

@@ -282,7 +282,7 @@ internal sealed class RespServer : IAsyncDisposable
         return isAdmitted && AccessPolicy.Authorize(anonymous, AccessLevel.Read) == AccessDecision.Allowed ? anonymous : null;
     }
 
-    // Returns the user that the client's certificate stands for, or null.
+    // Returns the user that the client's certificate identifies, or null.
     private Principal? UserOf(ConnectionContext context)
     {
         if (!Settings.SubjectIsUser || context.Features.Get<ITlsConnectionFeature>()?.ClientCertificate is not { } certificate)

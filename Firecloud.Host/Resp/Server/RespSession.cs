@@ -42,7 +42,7 @@ internal sealed class RespSession
     /// <summary>The principal of this client when it is not logged in, or null if it must log in.</summary>
     public Principal? Anonymous { get; init; }
 
-    /// <summary>The commands of the running EXEC that the audit log does not contain yet.</summary>
+    /// <summary>The commands of the running EXEC that have not yet been written to the audit log.</summary>
     public IReadOnlyList<CommandCall>? Executing { get; set; }
 
     /// <summary>The last command, in small letters.</summary>
