@@ -96,7 +96,9 @@ internal static class BackupFormat
             {
                 LeaseMs = leaseMs,
             }
-            : throw new MalformedBytesException($"A lease lasts {leaseMs} ms; the max is {Operation.MostLeaseMs} ms.");
+            : throw new MalformedBytesException(
+                $"The lease duration of {leaseMs} ms is too long; the max is {Operation.MostLeaseMs} ms."
+            );
     }
 
     public static ByteWriter Write(BackupSummary summary)

@@ -27,7 +27,7 @@ internal static class CommandLine
         {
             throw new BadInputException(
                 $"'{lost}' is not UTF-8 text. Give a value's bytes with --stdin, a key's with --key-base64, "
-                    + "and an argument of a locked command in an environment variable."
+                    + "and the argument of a program that lock runs in an environment variable."
             );
         }
         var isCompletion = args is [var first, _] && first.StartsWith("[suggest:", StringComparison.Ordinal);

@@ -297,9 +297,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         // written it just now, and the current time is the only safe bound.
         if (record.Version.Ballot != Ballot)
             return isDecided ? _confirmedMs!.Value : context.NowMs;
-        // This owner rewrote an earlier owner's value under its own ballot and later evicted the key from its cache. The time of
-        // the rewrite is a safe bound, but using it alone would restart the lease at every further rewrite. The value also
-        // existed by the later of the takeover and the last adoption of a lease, so use the earlier of the two bounds.
+        // This owner rewrote an inherited value under its own ballot and then evicted the key. There are two upper bounds on the
+        // original write time: the time of the rewrite, and the last time at which this owner inherited any lease. Use the
+        // smaller one, because the first alone would restart the lease at every rewrite.
         var inheritedMs = Math.Max(_confirmedMs!.Value, _adoptedMs);
         return Math.Min(inheritedMs, context.Leases.After(record.Version.Sequence, context.NowMs));
     }

@@ -15,7 +15,7 @@ public sealed class StartupChecksTests : IDisposable
     public void Dispose() => _work.Dispose();
 
     [Fact]
-    public async Task Doctor_reports_every_problem_that_stops_a_start()
+    public async Task Doctor_reports_every_problem_that_prevents_startup()
     {
         using var occupied = new TcpListener(IPAddress.Loopback, 0);
         occupied.Start();

@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Processes;
 
-/// <summary>Client commands end cleanly, treat data as data, and print output that stored data cannot forge.</summary>
+/// <summary>Checks that client commands exit cleanly, and that stored keys and values cannot inject output lines.</summary>
 [Trait("Needs", "nodes")]
 public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
 {

@@ -306,9 +306,9 @@ public class OwnerExpiryTests
         next.Deliver(0, 1);
         next.LoseMail();
         next.Proposer.OnTick(9000);
-        old.Submit(3, Take("A"));
+        old.Submit(3, TakeLock("A"));
         old.Deliver(3);
-        next.Submit(Make.Request(3, Take("A"), old.Ballot, attempt: 2));
+        next.Submit(Make.Request(3, TakeLock("A"), old.Ballot, attempt: 2));
         next.Deliver(3, 0);
         next.Settle();
         Assert.Equal(Outcome.Applied, next.ReplyTo(3)!.Outcome);
@@ -318,13 +318,6 @@ public class OwnerExpiryTests
         Assert.Equal(Outcome.NotMatched, TakeAfterEviction(18_999));
         Assert.Equal(Outcome.Applied, TakeAfterEviction(19_000));
 
-        static Operation Take(string holder) =>
-            LockOperations.Take(Make.Bytes(holder)) with
-            {
-                ExpiresAt = 10_000,
-                ExpiresFromNow = true,
-            };
-
         Outcome TakeAfterEviction(long nowMs)
         {
             for (var i = 0; i < 20; i++)
@@ -333,7 +326,27 @@ public class OwnerExpiryTests
                 next.Settle();
             }
             next.Proposer.OnTick(nowMs);
-            return next.Run(number++, Take("B")).Outcome;
+            return next.Run(number++, TakeLock("B")).Outcome;
+        }
+    }
+
+    // The failed condition of a retried request is written, which gives the lease a new version each time.
+    [Fact]
+    public void Inherited_lease_expires_although_it_is_rewritten_and_evicted_repeatedly()
+    {
+        var replicas = new Replicas();
+        var old = new OwnerBench(replicas, self: 3).Own();
+        var next = new OwnerBench(replicas, self: 0, OwnerBench.Limits with { MaxCachedKeys = 0 }).Own(old.Ballot);
+        old.Proposer.Context.WallMs = next.Proposer.Context.WallMs = 1;
+        old.Run(1, TakeLock("A"));
+        for (var second = 0ul; second <= 10; second++)
+        {
+            next.Proposer.OnTick((long)second * 1000);
+            var floor = next.Proposer.Owner(0).NewestChosen;
+            next.Submit(Make.Request(10 + second, TakeLock("B"), old.Ballot, attempt: 2, floor));
+            next.Settle();
+            Assert.Equal(second < 10 ? Outcome.NotMatched : Outcome.Applied, next.ReplyTo(10 + second)!.Outcome);
+            Assert.Equal(0, next.Proposer.KeysCached);
         }
     }
 
@@ -389,4 +402,11 @@ public class OwnerExpiryTests
         owner.Settle();
         return owner;
     }
+
+    private static Operation TakeLock(string holder) =>
+        LockOperations.Take(Make.Bytes(holder)) with
+        {
+            ExpiresAt = 10_000,
+            ExpiresFromNow = true,
+        };
 }

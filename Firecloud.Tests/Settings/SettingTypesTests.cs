@@ -151,7 +151,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [InlineData("")]
     [InlineData("client-secrets = []")]
     [InlineData("client-secrets = [\n  # { name = web, secret = \"file:/etc/firecloud/web\" }\n]")]
-    public void UdpSettings_accepts_no_client_secret_unless_one_is_configured(string setting)
+    public void UdpSettings_has_no_client_secret_unless_one_is_configured(string setting)
     {
         var config = Start(ReadFile($"{Udp} {{\nsecrets = [\"{TestSecrets.Members}\"]\n{setting}\n}}"));
         Assert.Empty(new UdpSettings(config.GetConfig(Udp)).Ring!.Clients);

@@ -27,7 +27,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     private int _broken;
     private long _output;
 
-    /// <summary>Returns true if a request asked for a lease whose duration has not elapsed since the call.</summary>
+    /// <summary>Returns true if a request is for a lease that, measured from when the client sent it, has not ended.</summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
 
     /// <summary>The first that did not hold, or null.</summary>
