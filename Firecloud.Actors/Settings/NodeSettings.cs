@@ -65,7 +65,7 @@ public sealed class NodeSettings
             "read" => AccessLevel.Read,
             "write" => AccessLevel.Write,
             "admin" => AccessLevel.Admin,
-            var other => throw reader.Wrong("anonymous-access", other, "expected one of auto, none, status, read, write, admin."),
+            var other => throw reader.Wrong("anonymous-access", other, "must be auto, none, status, read, write or admin."),
         };
         Access = new AccessPolicy(anonymous, Kv739, hasSecret, Resp);
     }
