@@ -14,7 +14,7 @@ public partial class FolderRulesTests
     private const int MostLines = 500;
     private const int MostColumns = 130;
 
-    private static readonly string Root = FindRoot();
+    private static readonly string Root = Command.Root;
 
     // Banned text, where, and what replaces it.
     private static readonly (string Banned, string Where, string Instead)[] Bans =
@@ -206,7 +206,7 @@ public partial class FolderRulesTests
     public void Classes_are_made_of_parts_and_not_spread_over_files()
     {
         var declared = Sources()
-            .Where(s => Regex.IsMatch(s.Path, "^Firecloud.(?!Tests)"))
+            .Where(s => Regex.IsMatch(s.Path, @"^(Firecloud\.(?!\w*Tests)|testing/Firecloud\.Bench)"))
             .SelectMany(s => s.Lines.Select(l => (s.Path, PartialClass().Match(Code(l)))).Where(d => d.Item2.Success));
         foreach (var spread in declared.GroupBy(d => d.Item2.Groups[1].Value).Where(d => d.Count() > 1))
         {
@@ -311,20 +311,11 @@ public partial class FolderRulesTests
             .EnumerateFiles(Root, "*.cs", SearchOption.AllDirectories)
             .Select(f => (Path: Path.GetRelativePath(Root, f).Replace('\\', '/'), Full: f))
             .Where(f =>
-                f.Path.StartsWith("Firecloud.", StringComparison.Ordinal)
+                Regex.IsMatch(f.Path, @"^(Firecloud\.|testing/)")
                 && !f.Path.Contains("/obj/")
                 && !f.Path.Contains("/bin/")
             )
             .Select(f => (f.Path, File.ReadAllLines(f.Full)));
-
-    private static string FindRoot()
-    {
-        var folder = new DirectoryInfo(AppContext.BaseDirectory);
-        while (folder is not null && !File.Exists(Path.Combine(folder.FullName, "Firecloud.sln")))
-            folder = folder.Parent;
-        return folder?.FullName
-            ?? throw new InvalidOperationException($"Firecloud.sln is in no folder above {AppContext.BaseDirectory}.");
-    }
 
     [GeneratedRegex(@"^\| `(\w+)/` \| (.*) \|$")]
     private static partial Regex FolderRow();

@@ -46,10 +46,10 @@ if [[ "$1" == versions ]]; then
     shift 2
     set -- versions "$@"
 fi
-build=$(dotnet build Firecloud.Bench -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
+build=$(dotnet build testing/Firecloud.Bench -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 FIRECLOUD_COMMIT="$(git rev-parse --short HEAD 2>/dev/null || echo unknown)"
 export FIRECLOUD_COMMIT
 echo "commit $FIRECLOUD_COMMIT, $(uname -sm), $(nproc) cores"
 # What idle watchers cost is far less than what .NET spends on compiling again in a process' first minutes.
 if [[ "$1" == watch ]]; then export DOTNET_TieredCompilation=0 DOTNET_ReadyToRun=0; fi
-exec dotnet Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@"
+exec dotnet testing/Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@"

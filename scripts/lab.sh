@@ -35,6 +35,6 @@ done
 source scripts/common.sh
 need_build # what launch.sh runs: a node that must compile first is slow when it starts
 export FIRECLOUD_DLL="$dll"
-build=$(dotnet build Firecloud.Tests -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
+build=$(dotnet build testing/Firecloud.Lab -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname -sm)"
-exec dotnet Firecloud.Tests/bin/Release/net10.0/Firecloud.Tests.dll lab "$@"
+exec dotnet testing/Firecloud.Lab/bin/Release/net10.0/Firecloud.Lab.dll "$@"

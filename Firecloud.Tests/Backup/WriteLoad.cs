@@ -3,7 +3,7 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
-using Firecloud.Tests.Checker;
+using Firecloud.Testing.Checker;
 using Xunit;
 using EntryVersion = Firecloud.Protocol.EntryVersion;
 
@@ -52,8 +52,8 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
             _recorder.Return(
                 calls[i],
                 there
-                    ? Checker.Answer.Got(Encoding.UTF8.GetString(record!.Value), VersionOf(record.Version))
-                    : Checker.Answer.Got(null, null)
+                    ? Testing.Checker.Answer.Got(Encoding.UTF8.GetString(record!.Value), VersionOf(record.Version))
+                    : Testing.Checker.Answer.Got(null, null)
             );
         }
     }
@@ -69,7 +69,7 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
                 _recorder.Return(
                     put,
                     AnswerOf(await client.PutAsync(key, value, cancellationToken: CancellationToken.None), v =>
-                        Checker.Answer.Written(VersionOf(v))
+                        Testing.Checker.Answer.Written(VersionOf(v))
                     )
                 );
             }
@@ -79,7 +79,7 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
                 _recorder.Return(
                     delete,
                     AnswerOf(await client.DeleteAsync(key, cancellationToken: CancellationToken.None), _ =>
-                        Checker.Answer.Written()
+                        Testing.Checker.Answer.Written()
                     )
                 );
             }
@@ -97,12 +97,12 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
         }
     }
 
-    private static Checker.Answer AnswerOf<T>(Answer<T> answer, Func<T, Checker.Answer> done) =>
+    private static Testing.Checker.Answer AnswerOf<T>(Answer<T> answer, Func<T, Testing.Checker.Answer> done) =>
         answer switch
         {
             Done<T> result => done(result.Value),
-            Refused<T> => Checker.Answer.Refused,
-            _ => Checker.Answer.Unknown,
+            Refused<T> => Testing.Checker.Answer.Refused,
+            _ => Testing.Checker.Answer.Unknown,
         };
 
     private static HistoryVersion VersionOf(EntryVersion version) =>

@@ -2,6 +2,7 @@
 //
 // Shares nothing with the checker but the history. Versions are concrete numbers here: the store holds one, may raise it at any
 // time, and every possible one is followed. Named versions are spread out so that enough unnamed ones fit between any two.
+using Firecloud.Testing.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

@@ -1,5 +1,6 @@
 // BruteForceAgreementTests.cs - the checker and the search by brute force judge the same small random histories.
 // Most histories have up to three answers changed, so both verdicts occur often; the tests make sure of that.
+using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
 

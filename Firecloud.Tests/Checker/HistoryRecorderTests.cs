@@ -1,4 +1,5 @@
 // HistoryRecorderTests.cs - recorded times are exact under many threads, and no call is answered twice.
+using Firecloud.Testing.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

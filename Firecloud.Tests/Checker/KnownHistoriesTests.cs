@@ -1,4 +1,5 @@
 // KnownHistoriesTests.cs - small histories whose verdict a person can see, each also judged by brute force.
+using Firecloud.Testing.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

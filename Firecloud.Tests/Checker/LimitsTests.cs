@@ -1,4 +1,5 @@
 // LimitsTests.cs - what the checker says when a history is too hard, and that many lost answers are not too hard.
+using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
 

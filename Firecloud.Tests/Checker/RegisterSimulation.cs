@@ -3,6 +3,7 @@
 // Clients call, take effect and return in random order on one atomic map; each effect happens at one moment between its call
 // and its return, so what is recorded is linearizable whatever the order. Lost answers take effect now, later or never.
 // All randomness comes from the seed.
+using Firecloud.Testing.Checker;
 namespace Firecloud.Tests.Checker;
 
 public enum PlantedBug

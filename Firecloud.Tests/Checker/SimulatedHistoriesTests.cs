@@ -1,4 +1,5 @@
 // SimulatedHistoriesTests.cs - histories of realistic size: correct ones are accepted quickly, every planted bug is found.
+using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
 

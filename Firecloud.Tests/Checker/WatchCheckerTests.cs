@@ -1,3 +1,4 @@
+using Firecloud.Testing.Checker;
 using Xunit;
 
 namespace Firecloud.Tests.Checker;

@@ -6,10 +6,10 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol;
-using Firecloud.Tests.Checker;
+using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
-using Operation = Firecloud.Tests.Checker.Operation;
+using Operation = Firecloud.Testing.Checker.Operation;
 
 namespace Firecloud.Tests.Cluster;
 

@@ -9,7 +9,7 @@ public sealed partial class ReadmeTests
     [Fact]
     public void The_readme_holds_the_example_that_is_run()
     {
-        var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.Tests", "Docs", "QuickStart.cs"));
+        var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "QuickStart.cs"));
         var example = lines
             .SkipWhile(l => !l.Contains("README begins", StringComparison.Ordinal))
             .Skip(1)
@@ -30,14 +30,20 @@ public sealed partial class ReadmeTests
     [Fact]
     public void Every_test_that_the_documentation_names_is_there()
     {
-        var types = typeof(ReadmeTests).Assembly.GetTypes();
+        // The check reads source files, because this project does not reference the integration tests.
+        string[] projects = ["Firecloud.Tests", "Firecloud.IntegrationTests"];
+        var sources = projects
+            .SelectMany(p => Directory.EnumerateFiles(Path.Combine(Command.Root, p), "*.cs", SearchOption.AllDirectories))
+            .Select(File.ReadAllText)
+            .ToList();
         foreach (var page in Directory.GetFiles(Path.Combine(Command.Root, "docs"), "*.md"))
         {
             foreach (Match name in TestName().Matches(File.ReadAllText(page)))
             {
                 var (type, method) = (name.Groups["type"].Value, name.Groups["method"].Value);
-                var found = types.Any(t =>
-                    (type.Length == 0 || t.Name == type) && (method.Length == 0 || t.GetMethod(method) is not null)
+                var found = sources.Any(source =>
+                    (type.Length == 0 || Regex.IsMatch(source, $@"class {type}\b"))
+                    && (method.Length == 0 || source.Contains($" {method}(", StringComparison.Ordinal))
                 );
                 Assert.True(found, $"{Path.GetFileName(page)} names {name.Value}, which is not there.");
             }

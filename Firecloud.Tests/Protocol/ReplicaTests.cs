@@ -1,7 +1,7 @@
 // ReplicaTests.cs - what one replica answers at once, what waits for the sync, and what a full disk still takes. The store is the
 // simulator's: what is written stays unsynced until the test says so.
 using Firecloud.Protocol;
-using Firecloud.Tests.Simulation;
+using Firecloud.Simulator.Simulation;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

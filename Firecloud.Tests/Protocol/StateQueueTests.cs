@@ -1,6 +1,6 @@
 // StateQueueTests.cs - members that recover leave clients most of what a node can do (protocol.md section 7).
 using Firecloud.Protocol;
-using Firecloud.Tests.Simulation;
+using Firecloud.Simulator.Simulation;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -1,7 +1,7 @@
 // WatchHubTests.cs - rules of watching that random schedules seldom need, each with the protocol and without the rule; and the
 // hub's bounds.
 using Firecloud.Protocol;
-using Firecloud.Tests.Simulation;
+using Firecloud.Simulator.Simulation;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

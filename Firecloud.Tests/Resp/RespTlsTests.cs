@@ -6,7 +6,6 @@ using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Resp;
 using Firecloud.Host.Web;
-using Firecloud.Tests.Processes;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;

@@ -3,7 +3,7 @@
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Firecloud.Tests.Protocol;
-using Firecloud.Tests.Simulation;
+using Firecloud.Simulator.Simulation;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

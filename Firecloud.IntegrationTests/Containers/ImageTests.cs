@@ -1,0 +1,141 @@
+using System.Diagnostics;
+using System.Globalization;
+using System.Net;
+using Firecloud.Actors.Settings;
+using Firecloud.IntegrationTests.Resp;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Containers;
+
+/// <summary>The image, built, pushed and run as deploy/compose.yaml says.</summary>
+public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
+{
+    private static readonly string Sources = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Containers");
+
+    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-image-").FullName;
+    private readonly int[] _ports = FreePorts.Tcp(9);
+    private ServerProcess? _registry;
+
+    private string Registry => $"localhost:{_ports[8]}";
+
+    private string Project => $"firecloud{_ports[8]}";
+
+    private string ComposeFile => Path.Combine(_folder, "compose.yaml");
+
+    public async Task InitializeAsync()
+    {
+        var runtime = Path.Combine(_folder, "runc"); // podman goes by the name
+        File.CreateSymbolicLink(runtime, Path.Combine(Sources, "oci-runtime.py"));
+        await File.WriteAllTextAsync(Path.Combine(_folder, "containers.conf"), $"[engine]\nruntime = \"{runtime}\"\n");
+        await File.WriteAllTextAsync(
+            Path.Combine(_folder, "registry.yml"),
+            $"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {_folder}/registry\nhttp:\n  addr: 127.0.0.1:{_ports[8]}\n"
+        );
+        // Other tests may have the ports that people get.
+        var compose = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "compose.yaml"));
+        for (var i = 0; i < 4; i++)
+        {
+            compose = compose
+                .Replace($"127.0.0.1:{7379 + i}:", $"127.0.0.1:{_ports[i]}:", StringComparison.Ordinal)
+                .Replace($"127.0.0.1:{9808 + i}:", $"127.0.0.1:{_ports[4 + i]}:", StringComparison.Ordinal);
+        }
+        await File.WriteAllTextAsync(ComposeFile, compose);
+    }
+
+    public async Task DisposeAsync()
+    {
+        if (_registry is not null)
+        {
+            await RunAsync("podman-compose", "-p", Project, "-f", ComposeFile, "down", "-t", "5", "-v");
+            await RunAsync("podman", "network", "rm", "-f", $"{Project}_default");
+            await RunAsync("podman", "image", "rm", "-f", $"{Registry}/firecloud:latest", $"{Registry}/dotnet:10.0");
+            await _registry.DisposeAsync();
+        }
+        Directory.Delete(_folder, recursive: true);
+    }
+
+    [ContainersFact]
+    public async Task Four_containers_are_a_cluster()
+    {
+        _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_folder, "registry.yml")));
+        await WellAsync(Path.Combine(Sources, "base-image.sh"), $"{Registry}/dotnet:10.0");
+        await WellAsync(
+            "dotnet",
+            "publish",
+            Path.Combine(Command.Root, "Firecloud.Host"),
+            "--no-build",
+            "-c",
+            Path.GetFileName(Path.GetDirectoryName(AppContext.BaseDirectory.TrimEnd('/')))!,
+            "-t:PublishContainer",
+            $"-p:ContainerBaseImage={Registry}/dotnet:10.0",
+            $"-p:ContainerRegistry={Registry}"
+        );
+        await WellAsync("podman", "pull", "-q", "--tls-verify=false", $"{Registry}/firecloud:latest");
+        await WellAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
+
+        using var http = new HttpClient();
+        var clock = Stopwatch.StartNew();
+        for (var i = 4; i < 8; )
+        {
+            if (await IsReadyAsync(http, _ports[i]))
+            {
+                i++;
+                continue;
+            }
+            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), $"{await RunAsync("podman", "ps", "-a")}");
+            await Task.Delay(200);
+        }
+        await WellAsync("redis-cli", "-e", "-p", Port(0), "set", "greeting", "hello");
+        Assert.Equal("hello\n", (await WellAsync("redis-cli", "-e", "-p", Port(3), "get", "greeting")).Output);
+
+        string Port(int node) => _ports[node].ToString(CultureInfo.InvariantCulture);
+    }
+
+    private static async Task<bool> IsReadyAsync(HttpClient http, int port)
+    {
+        try
+        {
+            return (await http.GetAsync(new Uri($"http://127.0.0.1:{port}/readyz"))).StatusCode == HttpStatusCode.OK;
+        }
+        catch (HttpRequestException)
+        {
+            return false;
+        }
+    }
+
+    private async Task<Finished> WellAsync(string program, params string[] arguments)
+    {
+        var run = await RunAsync(program, arguments);
+        Assert.True(run.ExitCode == 0, $"{program}: {run}");
+        return run;
+    }
+
+    private async Task<Finished> RunAsync(string program, params string[] arguments)
+    {
+        var info = Command.Program(program, arguments);
+        info.Environment["CONTAINERS_CONF"] = Path.Combine(_folder, "containers.conf");
+        info.Environment["FIRECLOUD_IMAGE"] = $"{Registry}/firecloud:latest";
+        info.Environment["FIRECLOUD_SECRET"] = TestSecrets.Members;
+        info.Environment["FIRECLOUD_PASSWORD_HASH"] = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
+        info.Environment["REDISCLI_AUTH"] = "open sesame";
+        var run = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(2));
+        output.WriteLine($"{program} {string.Join(' ', arguments)}: {run}");
+        return run;
+    }
+
+    /// <summary>
+    /// Needs podman, podman-compose, runc and docker-registry, all Debian's, and a machine that lets containers run.
+    /// </summary>
+    [AttributeUsage(AttributeTargets.Method)]
+    private sealed class ContainersFactAttribute : FactAttribute
+    {
+        // This machine's own files, as a container.
+        private static readonly string[] Trial = ["run", "--rm", "--network", "podman", "--rootfs", "/:O", "true"];
+
+        public ContainersFactAttribute() =>
+            Skip = Programs.WhyNot("podman-compose", "--help")
+                ?? Programs.WhyNot("docker-registry", "--version")
+                ?? Programs.WhyNot("podman", ["--runtime", Path.Combine(Sources, "oci-runtime.py"), .. Trial]);
+    }
+}

@@ -1,0 +1,59 @@
+using System.Text.RegularExpressions;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Docs;
+
+/// <summary>What docs/operations.md says of changing members is done here as it stands there, at other addresses.</summary>
+public sealed partial class MemberPagesTests(ITestOutputHelper output) : IDisposable
+{
+    /// <summary>A node that leaves says by its process's exit code why.</summary>
+    public void Dispose() => Environment.ExitCode = 0;
+
+    private const string Program = "/opt/firecloud/Firecloud.Host";
+
+    // By the last number of the address there; and the place that each newcomer's settings name.
+    private static readonly Dictionary<int, int> Places = new()
+    {
+        [5] = 3,
+        [7] = 2,
+        [6] = 4,
+    };
+
+    [Fact]
+    public async Task Every_command_does_what_the_page_says()
+    {
+        await using var cluster = await TestCluster.StartAsync(spares: 3);
+        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations.md"));
+        var section = page[page.IndexOf("## Change the members", StringComparison.Ordinal)..];
+        section = section[..section.IndexOf("## What happens", StringComparison.Ordinal)];
+        await cluster.CrashAsync(3); // the machine that is dead
+        var commands = section.Split('\n').Where(l => l.StartsWith(Program, StringComparison.Ordinal)).ToList();
+        Assert.Equal(7, commands.Count);
+        foreach (var command in commands)
+        {
+            var numbers = Addresses().Matches(command).Select(m => int.Parse(m.Groups[1].Value, null)).ToList();
+            foreach (var comes in numbers.Where(n => Places.ContainsKey(n) && !cluster.IsUp(n - 1)))
+                cluster.StartSpare(comes - 1, Places[comes]);
+            var arguments = Addresses()
+                .Replace(command[Program.Length..], m => cluster.NameOf(int.Parse(m.Groups[1].Value, null) - 1));
+            var known = Enumerable.Range(0, 4).SelectMany(n => new[] { "--node", cluster.NameOf(n) });
+            var run = await Command.RunAsync(
+                Command.Program(
+                    "dotnet",
+                    [Command.HostDll, .. arguments.Split(' ', StringSplitOptions.RemoveEmptyEntries), .. known]
+                )
+            );
+            output.WriteLine($"{command}\n{run.Output}{run.Errors}");
+            Assert.Equal(0, run.ExitCode);
+        }
+        var members = (await cluster.Node(0).StatusAsync(TimeSpan.FromSeconds(5))).Members;
+        Assert.Equal(
+            [(cluster.NameOf(0), 1), (cluster.NameOf(1), 1), (cluster.NameOf(4), 1)],
+            members.Select(m => (m.Address, m.Votes))
+        );
+    }
+
+    [GeneratedRegex(@"10\.0\.0\.(\d):8808")]
+    private static partial Regex Addresses();
+}

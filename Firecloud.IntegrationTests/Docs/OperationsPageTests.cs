@@ -1,0 +1,60 @@
+using System.Text.RegularExpressions;
+using Firecloud.IntegrationTests.Lab;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.IntegrationTests.Docs;
+
+/// <summary>docs/operations.md sets up four machines, command by command as it stands there.</summary>
+public sealed partial class OperationsPageTests(ITestOutputHelper output) : IDisposable
+{
+    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-machines-").FullName;
+
+    public void Dispose() => Directory.Delete(_folder, recursive: true);
+
+    [LabFact]
+    public async Task Four_machines_are_set_up_as_the_page_says()
+    {
+        var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations.md"));
+        var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## 6. ", StringComparison.Ordinal)];
+        // What is built there is built beside the repository here.
+        var blocks = Block()
+            .Matches(steps)
+            .Select(m => m.Groups[1].Value.Replace("build/", $"{_folder}/", StringComparison.Ordinal))
+            .ToList();
+        Assert.Equal(5, blocks.Count);
+        var look = blocks[4].Split('\n');
+        var status = Assert.Single(look, l => l.EndsWith(" status", StringComparison.Ordinal));
+
+        // The machines have no way to NuGet.
+        await WellAsync("bash", "-ec", blocks[0]);
+        var script = Path.Combine(_folder, "script");
+        await File.WriteAllTextAsync(
+            script,
+            $"""
+            {string.Concat(blocks[1..4])}
+            {look[0]}
+            for i in $(seq 60); do {status} --timeout 1000 > /dev/null && break; sleep 0.5; done
+            {string.Join('\n', look[1..])}
+            """
+        );
+        var said = await WellAsync(Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "four-machines.sh"), script);
+        Assert.Matches(@"10\.0\.0\.1:8808 +voting, serves +5, 3 needed", said);
+        Assert.EndsWith("done\nhello\n", said, StringComparison.Ordinal);
+    }
+
+    private async Task<string> WellAsync(string program, params string[] arguments)
+    {
+        var info = Command.Program(program, arguments);
+        info.WorkingDirectory = Command.Root;
+        // The compiler's server would go on working beside other tests.
+        (info.Environment["UseSharedCompilation"], info.Environment["MSBUILDDISABLENODEREUSE"]) = ("false", "1");
+        var run = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(5));
+        output.WriteLine($"{run}");
+        Assert.True(run.ExitCode == 0, $"{run}");
+        return run.Output;
+    }
+
+    [GeneratedRegex("```\n(.*?)```", RegexOptions.Singleline)]
+    private static partial Regex Block();
+}

@@ -1,0 +1,200 @@
+// SampleOutsideTests.cs - the packages as a newcomer uses them: README's example in a new project, the samples, and the tool.
+// None of this repository's settings apply there.
+using System.Diagnostics;
+using System.Runtime.InteropServices;
+using System.Text.RegularExpressions;
+using Firecloud.IntegrationTests.Processes;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Docs;
+
+/// <summary>The packages of this build, and the samples beside them.</summary>
+public sealed class PackedSamples : IAsyncLifetime
+{
+    private const string Configuration =
+#if DEBUG
+        "Debug";
+#else
+        "Release";
+#endif
+
+    public string Folder { get; } = Directory.CreateTempSubdirectory("firecloud-samples-").FullName;
+
+    public async Task InitializeAsync()
+    {
+        foreach (var file in Directory.GetFiles(Path.Combine(Command.Root, "samples"), "*", SearchOption.AllDirectories))
+        {
+            var path = Path.GetRelativePath(Path.Combine(Command.Root, "samples"), file);
+            if (path.Split('/').Any(part => part is "bin" or "obj" or "packages"))
+                continue;
+            Directory.CreateDirectory(Path.GetDirectoryName(Path.Combine(Folder, path))!);
+            File.Copy(file, Path.Combine(Folder, path));
+        }
+        // Those of an earlier build have the same version, and NuGet would take them.
+        var known = (await RunAsync(Command.Root, "nuget", "locals", "global-packages", "--list")).Output.Split(": ")[1].Trim();
+        foreach (var old in Directory.GetDirectories(known, "firecloud*"))
+            Directory.Delete(old, recursive: true);
+        var packed = await RunAsync(
+            Command.Root,
+            ["pack", "Firecloud.sln", "--no-build", "-c", Configuration, "-o", Path.Combine(Folder, "packages"), "--nologo"]
+        );
+        Assert.True(packed.ExitCode == 0, $"{packed}");
+    }
+
+    public Task DisposeAsync()
+    {
+        Directory.Delete(Folder, recursive: true);
+        return Task.CompletedTask;
+    }
+
+    /// <summary>Builds a sample and returns its program.</summary>
+    public async Task<string> BuildAsync(string sample)
+    {
+        var folder = Path.Combine(Folder, sample);
+        var built = await RunAsync(folder, "build", "--nologo", "--disable-build-servers", "-o", "out", "-warnaserror:MSB3277");
+        Assert.True(built.ExitCode == 0, $"{built}");
+        return Path.Combine(folder, "out", $"{sample}.dll");
+    }
+
+    public static ProcessStartInfo Dotnet(string folder, params string[] arguments)
+    {
+        var info = Command.Program("dotnet", arguments);
+        info.WorkingDirectory = folder;
+        // Of the run of the tests itself.
+        foreach (
+            var name in info.Environment.Keys.Where(k => k.StartsWith("MSBUILD", StringComparison.OrdinalIgnoreCase)).ToList()
+        )
+            info.Environment.Remove(name);
+        return info;
+    }
+
+    internal static Task<Finished> RunAsync(string folder, params string[] arguments) =>
+        Command.RunAsync(Dotnet(folder, arguments), patience: TimeSpan.FromMinutes(4));
+}
+
+public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSamples samples)
+    : IClassFixture<SharedCluster>,
+        IClassFixture<PackedSamples>
+{
+    private readonly string _node = shared.Cluster.Addresses[0];
+
+    [Fact]
+    public async Task The_sample_runs_and_a_missing_library_is_named()
+    {
+        var sample = Sample().Match(await File.ReadAllTextAsync(Path.Combine(Command.Root, "README.md"))).Groups[1].Value;
+        var nodes = shared.Cluster.Addresses;
+        sample = sample
+            .Replace("127.0.0.1:8808", nodes[0], StringComparison.Ordinal)
+            .Replace("127.0.0.1:8811", nodes[3], StringComparison.Ordinal);
+        Assert.Contains($"[\"{nodes[0]}\", \"{nodes[3]}\"]", sample, StringComparison.Ordinal);
+        var created = await PackedSamples.RunAsync(samples.Folder, "new", "console", "-o", "readme", "--no-restore");
+        Assert.True(created.ExitCode == 0, $"{created}");
+        var folder = Path.Combine(samples.Folder, "readme");
+        var added = await PackedSamples.RunAsync(folder, "add", "package", "Firecloud.Client");
+        Assert.True(added.ExitCode == 0, $"{added}");
+        await File.WriteAllTextAsync(Path.Combine(folder, "Program.cs"), sample);
+
+        var program = await samples.BuildAsync("readme");
+        var ran = await PackedSamples.RunAsync(folder, program);
+        Assert.True(ran.ExitCode == 0, $"{ran}");
+        Assert.Matches(@"^hello, version 1\.\S+\s+visit \d+\s+$", ran.Output);
+
+        File.Delete(Path.ChangeExtension(program, ".deps.json")); // with it the runtime itself would notice
+        File.Delete(Path.Combine(folder, "out", "Google.Protobuf.dll"));
+        var broken = await PackedSamples.RunAsync(folder, program);
+        Assert.NotEqual(0, broken.ExitCode);
+        Assert.Contains("The installation is broken: Firecloud.Transport", broken.Errors, StringComparison.Ordinal);
+        Assert.Contains("needs Google.Protobuf 3.", broken.Errors, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Console_sample()
+    {
+        var program = await samples.BuildAsync("console");
+        var bytes = new DirectoryInfo(Path.GetDirectoryName(program)!).EnumerateFiles("*.dll").Sum(file => file.Length);
+        Assert.InRange(bytes, 1, 10_000_000); // what every application carries for the client
+        CheckConsole(await PackedSamples.RunAsync(samples.Folder, program, _node));
+
+        // Native code (PublishAot) has neither what was trimmed away nor a compiler at run time. Building it takes over a minute.
+        var published = await PackedSamples.RunAsync(
+            Path.Combine(samples.Folder, "console"),
+            [
+                .. (string[])["publish", "--nologo", "--disable-build-servers", "-r", RuntimeInformation.RuntimeIdentifier],
+                .. (string[])["--self-contained", "-o", "trimmed", "-p:PublishTrimmed=true", "-p:DynamicCodeSupport=false"],
+            ]
+        );
+        Assert.True(published.ExitCode == 0, $"{published}");
+        Assert.DoesNotContain("'Firecloud.", published.Output, StringComparison.Ordinal); // no warnings of our own
+        CheckConsole(
+            await Command.RunAsync(Command.Program(Path.Combine(samples.Folder, "console", "trimmed", "console"), _node))
+        );
+    }
+
+    private static void CheckConsole(Finished ran)
+    {
+        Assert.True(ran.ExitCode == 0, $"{ran}");
+        Assert.Matches(@"^hello\s+run \d\s+nobody else has the lock; token \w{58}\s+there is greeting\s+$", ran.Output);
+    }
+
+    [Fact]
+    public async Task Web_sample()
+    {
+        var url = $"http://127.0.0.1:{FreePorts.Tcp(1)[0]}";
+        await using var app = ServerProcess.Start(
+            PackedSamples.Dotnet(
+                Path.Combine(samples.Folder, "web"),
+                await samples.BuildAsync("web"),
+                "--urls",
+                url,
+                "--Firecloud:Nodes:0",
+                _node
+            )
+        );
+        await UntilAsync(app, "Application started");
+        using var browser = new HttpClient();
+        Assert.Equal("Healthy", await browser.GetStringAsync($"{url}/health"));
+        Assert.Equal("1", await browser.GetStringAsync($"{url}/visits"));
+        Assert.Equal(await browser.GetStringAsync($"{url}/time"), await browser.GetStringAsync($"{url}/time"));
+    }
+
+    [Fact]
+    public async Task Cluster_sample()
+    {
+        var port = $"{FreePorts.Tcp(1)[0]}";
+        var info = PackedSamples.Dotnet(samples.Folder, await samples.BuildAsync("cluster"), port);
+        info.Environment["FIRECLOUD_NODE"] = _node;
+        await using var app = ServerProcess.Start(info);
+        await UntilAsync(app, "The clock runs here: app, akka://app/user/clock");
+    }
+
+    [Fact]
+    public async Task The_tool_is_installed_and_runs_nodes_and_commands()
+    {
+        var source = Path.Combine(samples.Folder, "packages");
+        var installed = await PackedSamples.RunAsync(
+            samples.Folder,
+            ["tool", "install", "firecloud", "--tool-path", "tools", "--add-source", source]
+        );
+        Assert.True(installed.ExitCode == 0, $"{installed}");
+        var firecloud = Path.Combine(samples.Folder, "tools", "firecloud");
+        var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
+        await using var node = ServerProcess.Start(Command.Program(firecloud, "0", address, "--memory"));
+        await UntilAsync(node, "Founding member");
+        var put = Command.Program(firecloud, "put", "greeting", "hello");
+        put.Environment["FIRECLOUD_NODES"] = address;
+        Assert.Equal(0, (await Command.RunAsync(put)).ExitCode);
+    }
+
+    private static async Task UntilAsync(ServerProcess process, string words)
+    {
+        var clock = Stopwatch.StartNew();
+        while (!process.Log.Contains(words, StringComparison.Ordinal))
+        {
+            Assert.True(process.IsRunning && clock.Elapsed < TimeSpan.FromSeconds(60), process.Log);
+            await Task.Delay(50);
+        }
+    }
+
+    [GeneratedRegex("```csharp\n(.*?)```", RegexOptions.Singleline)]
+    private static partial Regex Sample();
+}

@@ -1,0 +1,38 @@
+using System.Text.Json.Nodes;
+using Firecloud.Host.Resp;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Doctor;
+
+/// <summary>Checks that the health tools examine all members, regardless of which node the user specifies.</summary>
+public sealed class ClusterHealthTests
+{
+    [Fact]
+    public async Task Health_tools_report_a_dead_master_when_only_a_live_node_is_specified()
+    {
+        await using var cluster = await TestCluster.StartAsync(settings: "firecloud.resp.listen = \"127.0.0.1:0\"");
+        await cluster.CrashAsync(0);
+        await cluster.UntilSeenAsync(0);
+        var runs = await Task.WhenAll(RunAsync("doctor"), RunAsync("status"), RunAsync("status", "--json"));
+        Assert.All(runs, run => Assert.True(run.ExitCode == 1, $"{run}"));
+        Assert.StartsWith($"{cluster.NameOf(0)}  It does not answer.", runs[0].Output, StringComparison.Ordinal);
+        Assert.Matches($"{cluster.NameOf(0)} +silent", runs[1].Output);
+        Assert.Matches($"{cluster.NameOf(3)} +voting, serves", runs[1].Output);
+        Assert.Equal(
+            Enumerable.Range(0, 4).Select(i => (cluster.NameOf(i), i == 0 ? "silent" : "voting", i == 0 ? 1 : 0)),
+            JsonNode
+                .Parse(runs[2].Output)!
+                .AsArray()
+                .Select(n => ((string)n!["address"]!, (string)n["state"]!, n["problems"]!.AsArray().Count))
+        );
+
+        await using var server = await RespServer.StartAsync(cluster.System(1), cluster.Node(1));
+        var info = await RespInfo.FirecloudAsync(server);
+        Assert.Contains(("members", (object)4), info);
+        Assert.Contains(("members_reachable", (object)3), info);
+        Assert.Contains(("members_voting", (object)3), info);
+
+        Task<Finished> RunAsync(params string[] command) =>
+            Command.RunAsync(Command.Host([.. command, "--node", cluster.NameOf(1)]));
+    }
+}

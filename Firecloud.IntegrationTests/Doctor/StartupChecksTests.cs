@@ -1,0 +1,96 @@
+using System.Net;
+using System.Net.Sockets;
+using System.Security.Cryptography;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Doctor;
+
+/// <summary><c>doctor --config</c> finds the problems that stop a start, and changes nothing.</summary>
+public sealed class StartupChecksTests : IDisposable
+{
+    private readonly WorkFolder _work = new();
+
+    public void Dispose() => _work.Dispose();
+
+    [Fact]
+    public async Task Doctor_reports_every_problem_that_prevents_startup()
+    {
+        using var occupied = new TcpListener(IPAddress.Loopback, 0);
+        occupied.Start();
+        var data = _work.Sub("data");
+        await File.WriteAllTextAsync(Path.Combine(data, "notes.txt"), "");
+        var run = await DoctorAsync(
+            data,
+            $"""
+            firecloud.http.listen = "{occupied.LocalEndpoint}"
+            firecloud.resp.listen = "192.0.2.1:6379"
+            firecloud.resp.tls.certificate = "{_work.Path}/missing.pem"
+            firecloud.resp.tls.key = "{_work.Path}/missing.key"
+            akka.actor.default-dispatcher.type = "No.Such.Dispatcher"
+            """
+        );
+        Assert.True(run.ExitCode == 1, $"{run}");
+        Assert.All(
+            [
+                $"TCP {occupied.LocalEndpoint} can't be used (firecloud.http.listen)",
+                "TCP 192.0.2.1:6379 can't be used (firecloud.resp.listen)",
+                "missing.pem can't be used",
+                "holds notes.txt, but no store",
+                "No.Such.Dispatcher",
+            ],
+            problem => Assert.Contains(problem, run.Output, StringComparison.Ordinal)
+        );
+    }
+
+    [Fact]
+    public async Task Doctor_creates_no_directory_and_finds_two_listeners_on_one_port()
+    {
+        var port = FreePorts.Tcp(1)[0];
+        var run = await DoctorAsync(
+            Path.Combine(_work.Path, "parent", "data"),
+            $"firecloud.http.listen = \"127.0.0.1:{port}\"\nfirecloud.resp.listen = \"127.0.0.1:{port}\""
+        );
+        Assert.False(Directory.Exists(Path.Combine(_work.Path, "parent")));
+        Assert.Contains($"TCP 127.0.0.1:{port} can't be used (firecloud.resp.listen)", run.Output, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Doctor_checks_an_existing_store_without_changing_it()
+    {
+        await using var cluster = await TestCluster.StartAsync([1], onDisk: true);
+        var data = cluster.FolderOf(0);
+        Assert.Contains($"{data} is in use", (await DoctorAsync(data, "")).Output, StringComparison.Ordinal);
+        Assert.Equal(Firecloud.Protocol.ResultKind.Done, (await cluster.PutAsync(0, "key", "value")).Kind);
+        await cluster.CrashAsync(0);
+
+        var before = Snapshot();
+        var runs = await Task.WhenAll(DoctorAsync(data, "firecloud.shards = 7"), DoctorAsync(data, ""));
+        Assert.Contains("shards, configured are 7", runs[0].Output, StringComparison.Ordinal);
+        // The doctor may legitimately report a slow disk or a small kernel buffer on the test machine. The test therefore accepts
+        // exit code 1 and asserts only that no startup check failed.
+        Assert.True(runs[1] is { ExitCode: 0 or 1, Errors: "" }, $"{runs[1]}");
+        Assert.DoesNotContain("before you start the node", runs[1].Output, StringComparison.Ordinal);
+        Assert.Equal(before, Snapshot());
+
+        List<(string, DateTime, string)> Snapshot() =>
+            [
+                .. Directory
+                    .GetFiles(data)
+                    .Order(StringComparer.Ordinal)
+                    .Select(f => (f, File.GetLastWriteTimeUtc(f), Convert.ToHexString(SHA256.HashData(File.ReadAllBytes(f))))),
+            ];
+    }
+
+    private async Task<Finished> DoctorAsync(string data, string settings)
+    {
+        var file = Path.Combine(_work.New("config"), "node.conf");
+        await File.WriteAllTextAsync(
+            file,
+            $$"""
+            firecloud { node = 0, members = ["127.0.0.1:{{FreePorts.Udp(1)[0]}}"], votes = [1], storage.folder = "{{data}}" }
+            {{settings}}
+            """
+        );
+        return await Command.RunAsync(Command.Host("doctor", "--config", file));
+    }
+}

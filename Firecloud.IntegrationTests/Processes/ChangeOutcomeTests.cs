@@ -1,0 +1,212 @@
+using System.Net;
+using Akka.Actor;
+using Akka.Configuration;
+using Firecloud.Actors.Node;
+using Firecloud.Client;
+using Firecloud.Client.Backup;
+using Firecloud.Host.Web;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>
+/// Checks the outcome that a command reports when it changes the cluster: done only if the requested state was reached, refused
+/// only if nothing changed, and unknown otherwise.
+/// </summary>
+public sealed class ChangeOutcomeTests : IDisposable
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
+
+    /// <summary>
+    /// Resets the exit code of the test process, because an in-process node sets it when the node is removed from the cluster.
+    /// </summary>
+    public void Dispose() => Environment.ExitCode = 0;
+
+    [Fact]
+    public async Task MemberRemove_exits_0_when_it_is_sent_to_the_member_being_removed()
+    {
+        await using var cluster = await TestCluster.StartAsync();
+        var run = await Command.RunAsync(Command.Host("member", "remove", cluster.NameOf(3), "--node", cluster.NameOf(3)));
+        Assert.True(run.ExitCode == 0, $"{run}");
+        await cluster.UntilAsync(0, s => s is { Members.Count: 3, Change: null });
+    }
+
+    [Fact]
+    public async Task MemberAdd_exits_4_when_another_operator_aborts_it()
+    {
+        await using var cluster = await TestCluster.StartAsync([1], spares: 1);
+        var add = Command.RunAsync(Command.Host("member", "add", cluster.NameOf(1), "--node", cluster.NameOf(0)));
+        await cluster.UntilAsync(0, s => s is { Members.Count: 2, Serving: true });
+        var abort = await Command.RunAsync(Command.Host("member", "abort", "--node", cluster.NameOf(0)));
+        Assert.True(abort.ExitCode == 0, $"{abort}");
+        var run = await add;
+        Assert.True(run.ExitCode == 4 && run.Errors.Contains("aborted", StringComparison.Ordinal), $"{run}");
+    }
+
+    [Fact]
+    public async Task MemberReplace_exits_4_on_a_signal_before_the_new_member_votes()
+    {
+        await using var cluster = await TestCluster.StartAsync([1, 1, 1], spares: 1);
+        await cluster.CrashAsync(2);
+        await cluster.UntilSeenAsync(2);
+        await using var replace = ServerProcess.StartHost([
+            "member",
+            "replace",
+            cluster.NameOf(2),
+            cluster.NameOf(3),
+            "--node",
+            cluster.NameOf(0),
+        ]);
+        await cluster.UntilAsync(0, s => s is { Epoch: 2, Change: null });
+        Assert.True((await replace.TerminateAsync()).ExitCode == 4, replace.Log);
+    }
+
+    [Fact]
+    public async Task MemberChange_refuses_an_invalid_or_differently_spelled_address()
+    {
+        await using var cluster = await TestCluster.StartAsync([1]);
+        var member = cluster.NameOf(0);
+        var respelled = member.Replace(":", ":0", StringComparison.Ordinal);
+        foreach (var address in (string[])[respelled, "a:+1", "http://a:1", "a :1", "a\nforged:1", "a\u202e:1"])
+        {
+            foreach (var order in (MemberOrder[])[MemberOrder.Add, MemberOrder.Replace, MemberOrder.Move])
+            {
+                var request = new MemberRequest(order, member, address, 1) { IsForced = true };
+                var reply = await cluster.Node(0).OrderAsync(request, Timeout);
+                Assert.False(reply.Done, reply.Message);
+                Assert.Contains("is not a valid address", reply.Message, StringComparison.Ordinal);
+            }
+        }
+        foreach (var address in (string[])["Node_1.Example.com:8808", "firecloud-0.firecloud.:1", "10.0.0.1:65535"])
+        {
+            var request = new MemberRequest(MemberOrder.Add, "", address, 1) { IsDryRun = true };
+            var reply = await cluster.Node(0).OrderAsync(request, Timeout);
+            Assert.True(reply.Done, reply.Message);
+        }
+    }
+
+    [Fact]
+    public async Task MasterMove_is_refused_when_it_would_exceed_the_max_votes()
+    {
+        await using var cluster = await TestCluster.StartAsync([100, 100]);
+        var reply = await cluster.Node(0).OrderAsync(new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""), Timeout);
+        Assert.False(reply.Done, reply.Message);
+        Assert.Contains("101 votes", reply.Message, StringComparison.Ordinal);
+        Assert.True((await cluster.Node(0).StatusAsync(Timeout)).Serving);
+    }
+
+    [Fact]
+    public async Task Recover_exits_0_only_after_the_node_votes_again()
+    {
+        await using var cluster = await TestCluster.StartAsync([2, 1]);
+        await cluster.CrashAsync(0);
+        cluster.StartNode(0);
+        await cluster.UntilAsync(0, s => s.State == "recovering");
+        var run = await Command.RunAsync(Command.Host("recover", "--force", "--node", cluster.NameOf(0)));
+        Assert.True(run.ExitCode == 0, $"{run}");
+        Assert.Equal("voting", (await cluster.Node(0).StatusAsync(Timeout)).State);
+    }
+
+    [Fact]
+    public async Task Load_exits_4_when_it_is_interrupted_after_writing()
+    {
+        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var load = ServerProcess.StartHost("load", "--seconds", "600", "--callers", "1", "--node", cluster.NameOf(0));
+        await cluster.UntilAsync(0, s => s.Counters["keys"] > 0);
+        Assert.True((await load.TerminateAsync()).ExitCode == 4, load.Log);
+    }
+
+    [Fact]
+    public async Task Restore_and_import_report_an_unknown_outcome_when_they_fail_after_writing()
+    {
+        using var work = new WorkFolder();
+        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
+        Assert.True((await client.PutAsync("key", "value")).IsDone);
+        var backup = await FirecloudBackup.BackupAsync(client, work.Path);
+        var restore = await Assert.ThrowsAsync<FirecloudException>(() =>
+            FirecloudBackup.RestoreAsync(client, backup.File, force: true, progress: new FailingStep("restore"))
+        );
+        Assert.True(restore.MayHaveHappened);
+
+        using var lines = new MemoryStream("{\"key\":\"k\",\"value\":\"v\"}\n"u8.ToArray());
+        var import = await Assert.ThrowsAsync<FirecloudException>(() =>
+            FirecloudLines.ImportAsync(client, lines, progress: new FailingStep("import"))
+        );
+        Assert.True(import.MayHaveHappened);
+    }
+
+    [Fact]
+    public async Task MemberEndpoint_returns_an_error_status_for_a_refused_change()
+    {
+        await using var cluster = await TestCluster.StartAsync([1], "firecloud.http.listen = \"127.0.0.1:0\"");
+        await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        using var http = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
+        http.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+        using var abort = new StringContent("{\"order\":\"abort\"}");
+        using var response = await http.PostAsync("/api/v1/members", abort);
+        Assert.Equal(HttpStatusCode.Conflict, response.StatusCode);
+        Assert.Contains("\"refused\"", await response.Content.ReadAsStringAsync(), StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task AdminCommand_reports_an_unknown_outcome_only_when_it_was_sent_and_got_no_response()
+    {
+        var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
+        var config = ConfigurationFactory.ParseString(
+            $"firecloud {{ node = 0, members = [\"{address}\"], votes = [1] }}\nakka.loglevel = ERROR"
+        );
+        var system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(config));
+        try
+        {
+            await using var client = FirecloudClient.Create([address]);
+            var notSent = await Assert.ThrowsAsync<FirecloudException>(() =>
+                client.Nodes.OrderAsync(address, AdminOrder.Bootstrap, TimeSpan.FromMilliseconds(100))
+            );
+            Assert.False(notSent.MayHaveHappened);
+
+            system.ActorOf(Props.Create(() => new UnresponsiveNode()), ActorNames.Node);
+            await client.Nodes.AskAsync(address, "master", new ConfigurationRequest(), Timeout);
+            var sent = await Assert.ThrowsAsync<FirecloudException>(() =>
+                client.Nodes.OrderAsync(address, AdminOrder.Bootstrap, TimeSpan.FromSeconds(1))
+            );
+            Assert.True(sent.MayHaveHappened);
+        }
+        finally
+        {
+            await system.Terminate();
+        }
+    }
+
+    /// <summary>Simulates an I/O error during one step.</summary>
+    private sealed class FailingStep(string step) : IProgress<BackupProgress>
+    {
+        public void Report(BackupProgress value)
+        {
+            if (value.Step == step)
+                throw new IOException("Input/output error");
+        }
+    }
+
+    private sealed class UnresponsiveNode : ReceiveActor
+    {
+        public UnresponsiveNode() => Context.ActorOf(Props.Create(() => new UnresponsiveMaster()), "master");
+    }
+
+    /// <summary>Responds to configuration requests and ignores admin commands.</summary>
+    private sealed class UnresponsiveMaster : ReceiveActor
+    {
+        public UnresponsiveMaster()
+        {
+            var codec = new Codec(Votes.MaxMembers, 65536);
+            Receive<Frame>(frame =>
+            {
+                if (codec.Decode(frame.Bytes.Span) is ConfigurationRequest)
+                    Sender.Tell(new Frame(codec.Encode(new ConfigurationReply(0, 1, 1, ["a:1"], [1], 64, 64, true))));
+            });
+        }
+    }
+}

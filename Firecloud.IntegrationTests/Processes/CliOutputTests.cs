@@ -1,0 +1,98 @@
+using System.Diagnostics;
+using System.Net;
+using System.Net.Sockets;
+using System.Text.Json.Nodes;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Checks that client commands exit cleanly, and that stored keys and values cannot inject output lines.</summary>
+public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
+{
+    [Theory]
+    [InlineData("INT", 130)]
+    [InlineData("HUP", 129)]
+    public async Task Watch_escapes_data_and_ends_silently_on_a_signal(string signal, int code)
+    {
+        Assert.True((await cli.Client.PutAsync("watched\tkey", "a\ndeleted\tother\u001b[2J\\")).IsDone);
+        using var watch = cli.Start("exec $FC watch watched");
+        var line = await watch.ReadAfterAsync("set\t");
+        await watch.SignalAsync(signal);
+        Assert.Equal((code, ""), (await watch.ExitCodeAsync(), await watch.ErrorsAsync()));
+        Assert.Equal(@"watched\tkey" + '\t' + @"a\ndeleted\tother\x1b[2J\\", line);
+    }
+
+    [Fact]
+    public async Task Watch_prints_lossless_JSON_and_exits_when_its_output_pipe_is_closed()
+    {
+        Assert.True((await cli.Client.PutAsync((byte[])[.. "json"u8, 0xFF], "a\nb")).IsDone);
+        var result = await cli.RunAsync("$FC watch json --json | head -n 2; exit ${PIPESTATUS[0]}");
+        Assert.True(result.ExitCode == 6, $"{result}");
+        var lines = result.Output.Split('\n');
+        var set = JsonNode.Parse(lines[0])!;
+        Assert.Equal(("set", "anNvbv8=", "a\nb"), ((string)set["event"]!, (string)set["keyBase64"]!, (string)set["value"]!));
+        Assert.Equal("""{"event":"current"}""", lines[1]);
+    }
+
+    [Fact]
+    public async Task Scan_and_cas_escape_stored_data()
+    {
+        Assert.True((await cli.Client.PutAsync("scan\nkey", new byte[] { 0xFF, (byte)'\n' })).IsDone);
+        var result = await cli.RunAsync(
+            "$FC scan scan --values; $FC cas $'scan\\nkey' x --absent; $FC scan scan --values --json"
+        );
+        var lines = result.Output.Split('\n');
+        Assert.Equal([@"scan\nkey" + '\t' + @"\xff\n", @"not swapped; there is \xff\n"], lines[..2]);
+        Assert.StartsWith("""{"key":"scan\nkey","valueBase64":"/wo=","version":""", lines[2], StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Restore_rejects_a_pipe()
+    {
+        var result = await cli.RunAsync("$FC backup file && $FC restore --force <(cat file)");
+        Assert.True(result.ExitCode == 2 && result.Errors.Contains("not a regular file", StringComparison.Ordinal), $"{result}");
+    }
+
+    [Fact]
+    public async Task StatusWatch_prints_one_JSON_array_per_line()
+    {
+        var result = await cli.RunAsync("$FC status --watch --json | head -n 1");
+        Assert.Equal("voting", (string)JsonNode.Parse(result.Output)![0]!["state"]!);
+    }
+
+    [Theory]
+    [InlineData("status --timeout 60000", 143)]
+    [InlineData("status --watch", 0)]
+    [InlineData("restore file", 143)]
+    public async Task Command_ends_on_a_signal_while_no_node_responds(string arguments, int code)
+    {
+        using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        using var command = cli.Start($"exec $FC {arguments} --node {silent.Client.LocalEndPoint}");
+        await silent.ReceiveAsync().WaitAsync(TimeSpan.FromSeconds(30));
+        var clock = Stopwatch.StartNew();
+        await command.SignalAsync("TERM");
+        Assert.Equal(code, await command.ExitCodeAsync());
+        // The command must exit in less than 3 s. After 3 s, the cleanup timeout would end even a command that ignores the
+        // signal.
+        Assert.InRange(clock.Elapsed.TotalSeconds, 0, 2.9);
+    }
+
+    [Fact]
+    public async Task Put_stores_slash_h_as_a_value_and_rejects_dash_h_instead_of_showing_help()
+    {
+        var result = await cli.RunAsync("$FC put help /h; $FC put help -h; echo $?");
+        Assert.Equal("done\n2\n", result.Output);
+        Assert.Equal("/h", (await cli.Client.GetAsync("help")).Result!.Text);
+    }
+
+    [Fact]
+    public async Task Put_ends_silently_on_a_signal_while_it_reads_its_input()
+    {
+        using var put = cli.Start("exec $FC put blocked --stdin");
+        // The input exceeds the pipe's capacity, so this write completes only after the command has started reading.
+        await put.TypeAsync(new string('x', 200_000));
+        await put.SignalAsync("TERM");
+        Assert.Equal((143, ""), (await put.ExitCodeAsync(), await put.ErrorsAsync()));
+        Assert.Null((await cli.Client.GetAsync("blocked")).Result);
+    }
+}

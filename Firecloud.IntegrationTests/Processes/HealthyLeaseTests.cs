@@ -1,0 +1,71 @@
+using System.Diagnostics;
+using System.Globalization;
+using Akka.Actor;
+using Akka.Coordination;
+using Akka.Hosting;
+using Firecloud.Client;
+using Firecloud.Hosting;
+using Microsoft.Extensions.DependencyInjection;
+using Microsoft.Extensions.Hosting;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Nobody loses a lease or a lock because others work.</summary>
+public sealed class HealthyLeaseTests
+{
+    private const int Holders = 8;
+    private const int Callers = 16;
+
+    // Some hundred a second, as applications work; not as many as there can be.
+    private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
+
+    // An hour: FIRECLOUD_LEASE_SECONDS=3600 scripts/test.sh.
+    private static readonly TimeSpan Time = TimeSpan.FromSeconds(
+        int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_LEASE_SECONDS") ?? "5", CultureInfo.InvariantCulture)
+    );
+
+    [Fact]
+    public async Task Leases_and_locks_last_while_others_count()
+    {
+        await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
+        var option = new FirecloudLeaseOption
+        {
+            HeartbeatTimeout = TimeSpan.FromSeconds(10),
+            HeartbeatInterval = TimeSpan.FromSeconds(1),
+        };
+        var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
+        builder.Services.AddAkka("holder", akka => akka.WithFirecloud(cluster.Addresses, lease: option));
+        using var host = builder.Build();
+        await host.StartAsync();
+
+        var lost = 0;
+        var provider = LeaseProvider.Get(host.Services.GetRequiredService<ActorSystem>());
+        var leases = Enumerable
+            .Range(0, Holders)
+            .Select(i => provider.GetLease($"healthy {i}", FirecloudLease.ConfigPath, "owner"))
+            .ToList();
+        foreach (var lease in leases)
+            Assert.True(await lease.Acquire(_ => Interlocked.Increment(ref lost)));
+        var locks = new List<FirecloudLock>();
+        for (var i = 0; i < Holders; i++)
+            locks.Add(await cluster.Client.LockAsync($"healthy lock {i}"));
+
+        var (clock, counted, notDone) = (Stopwatch.StartNew(), 0L, 0L);
+        await Task.WhenAll(Enumerable.Range(0, Callers).Select(caller => Task.Run(() => CountAsync($"counter {caller}"))));
+
+        var numbers = $"{counted} increments, {notDone} not done, {lost} leases lost";
+        Assert.True(counted > 0 && notDone == 0, numbers);
+        Assert.True(lost == 0 && leases.TrueForAll(l => l.CheckLease()), numbers);
+        Assert.True(locks.TrueForAll(l => l.IsHeld), numbers);
+        foreach (var held in locks)
+            await held.DisposeAsync();
+        await host.StopAsync();
+
+        async Task CountAsync(string key)
+        {
+            for (; clock.Elapsed < Time; await Task.Delay(Pause))
+                Interlocked.Increment(ref (await cluster.Client.IncrementAsync(key)).IsDone ? ref counted : ref notDone);
+        }
+    }
+}

@@ -1,0 +1,91 @@
+using System.Text;
+using Firecloud.Actors.Settings;
+using Firecloud.Host.Settings;
+using Firecloud.Transport;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>firecloud init, and what a shell asks.</summary>
+public sealed class InitCommandTests : IDisposable
+{
+    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
+
+    public void Dispose() => Directory.Delete(_folder, recursive: true);
+
+    [Fact]
+    public async Task Each_machine_gets_its_settings_and_the_same_secret()
+    {
+        var folder = Path.Combine(_folder, "cluster");
+        var run = await Command.RunAsync(Command.Host("init", folder, "a", "b:1", "c", "d"));
+        Assert.True(run.ExitCode == 0, $"{run}");
+        var secrets = new HashSet<string>();
+        foreach (
+            var (host, node, address) in new[] { ("a", 0, "a:8808"), ("b", 1, "b:1"), ("c", 2, "c:8808"), ("d", 3, "d:8808") }
+        )
+        {
+            var settings = NodeSettings.From(ConfigFiles.Read(Path.Combine(folder, host, "firecloud.conf")));
+            Assert.Equal((node, address, 3), (settings.Self, $"{settings.Address}", settings.Configuration.Votes.Quorum));
+            var password = (await File.ReadAllTextAsync(Path.Combine(folder, host, "admin-password"))).Trim();
+            var admin = Assert.Single(settings.Resp.Users);
+            Assert.Equal(("admin", true, AccessLevel.None), (admin.Name, admin.IsAdmin, settings.Access.Anonymous.Level));
+            Assert.True(admin.Password.Matches(Encoding.UTF8.GetBytes(password)));
+            secrets.Add((await File.ReadAllTextAsync(Path.Combine(folder, host, "secret"))).Trim());
+        }
+        Assert.Null(Secrets.Weakness(Assert.Single(secrets)));
+    }
+
+    [Theory]
+    [InlineData("is not empty", "{0}", "a")]
+    [InlineData("was given twice", "{0}/new", "a", "a:8808")]
+    [InlineData("does not stand for 32 random bytes", "{0}/new", "a", "--secret-file", "{0}/weak")]
+    [InlineData("has no port from 1 to 65535", "{0}/new", "a:b")]
+    [InlineData("'../b' is no name of a machine", "{0}/new", "../b")]
+    public async Task What_would_not_work_is_refused_and_nothing_written(string error, params string[] arguments)
+    {
+        var weak = Path.Combine(_folder, "weak");
+        await TestSecrets.WriteAsync(weak, "password");
+        var run = await Command.RunAsync(
+            Command.Host(["init", .. arguments.Select(a => a.Replace("{0}", _folder, StringComparison.Ordinal))])
+        );
+        Assert.Equal(2, run.ExitCode);
+        Assert.Contains(error, run.Errors, StringComparison.Ordinal);
+        Assert.False(Directory.Exists(Path.Combine(_folder, "new")));
+    }
+
+    [Fact]
+    public async Task Init_writes_all_files_when_its_output_fails()
+    {
+        const string Script = """dotnet "$0" init "$1" a b c > /dev/full""";
+        var run = await Command.RunAsync(Command.Program("bash", "-c", Script, Command.HostDll, _folder));
+        Assert.Equal((6, 9), (run.ExitCode, Directory.GetFiles(_folder, "*", SearchOption.AllDirectories).Length));
+    }
+
+    [Fact]
+    public async Task Init_leaves_no_files_when_a_later_directory_cannot_be_created()
+    {
+        // The host name is valid, but the directory name that is derived from host and port exceeds the maximum length of a file
+        // name, so creating the third directory fails.
+        var host = string.Join('.', Enumerable.Repeat(new string('x', 62), 4));
+        var run = await Command.RunAsync(Command.Host("init", _folder, "a:1", "a:2", $"{host}:12345"));
+        Assert.True(run.ExitCode == 2 && run.Errors.Contains("too long", StringComparison.Ordinal), $"{run}");
+        Assert.Empty(Directory.GetFileSystemEntries(_folder));
+    }
+
+    [Fact]
+    public async Task Bash_completes_commands_and_options()
+    {
+        const string Complete = """
+            firecloud() { dotnet "$0" "$@"; }
+            eval "$(firecloud completion bash)"
+            for line in "firecloud stat" "firecloud put --tim"; do
+                COMP_LINE="$line" COMP_POINT=${#line} COMP_WORDS=($line)
+                COMP_CWORD=$((${#COMP_WORDS[@]} - 1))
+                _firecloud
+                echo "${COMPREPLY[@]}"
+            done
+            """;
+        var run = await Command.RunAsync(Command.Program("bash", "-c", Complete, Command.HostDll));
+        Assert.Equal("status\n--timeout\n", run.Output);
+    }
+}

@@ -1,0 +1,38 @@
+using System.Diagnostics;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+public sealed class LockCommandTests
+{
+    [Fact]
+    public async Task A_command_runs_alone_and_is_killed_before_anybody_else_can_have_the_lock()
+    {
+        await using var cluster = await ProcessCluster.StartAsync();
+        var held = await RunAsync(cluster, "lock", "job", "--", "sh", "-c", "echo $FIRECLOUD_LOCK_TOKEN; exit 7");
+        Assert.True(held.ExitCode == 7, $"{held}");
+        Assert.Matches("^\\w{58}\\s+$", held.Output);
+
+        var clock = Stopwatch.StartNew();
+        var lost = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
+        Finished late;
+        do late = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
+        while (late.ExitCode == 0 && clock.Elapsed < TimeSpan.FromSeconds(20));
+        Assert.Equal((1, "held: Somebody else has the lock.\n"), (late.ExitCode, late.Errors));
+
+        clock.Restart();
+        for (var node = 0; node < 4; node++)
+            await cluster.Node(node).KillAsync();
+        var ended = await lost;
+        Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(15));
+        Assert.True(ended.ExitCode == 4, $"{ended}");
+        Assert.Contains("lost: The lock was lost, and sh was killed.", ended.Errors, StringComparison.Ordinal);
+    }
+
+    private static Task<Finished> RunAsync(ProcessCluster cluster, params string[] arguments)
+    {
+        var info = Command.Host(arguments);
+        info.Environment["FIRECLOUD_NODES"] = string.Join(' ', cluster.Addresses);
+        return Command.RunAsync(info);
+    }
+}

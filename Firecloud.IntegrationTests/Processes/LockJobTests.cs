@@ -1,0 +1,140 @@
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>The lock command starts a program as a shell would, and holds the lock until its processes have ended.</summary>
+public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
+{
+    [Theory]
+    [InlineData("TERM", 143)]
+    [InlineData("HUP", 129)]
+    public async Task Lock_is_held_after_a_signal_until_a_child_process_has_finished_its_cleanup(string signal, int code)
+    {
+        using var job = cli.Start(
+            """
+            echo 'trap "echo cleaning; read x; exit" TERM HUP; echo pid $$; for i in $(seq 40); do sleep 1; done' > step
+            exec $FC lock cleanup -- sh -c 'sh step; true'
+            """
+        );
+        var step = await job.ReadAfterAsync("pid ");
+        await job.SignalAsync(signal);
+        await job.ReadAfterAsync("cleaning");
+        Assert.NotNull((await cli.Client.GetAsync("cleanup")).Result);
+        await job.TypeAsync("\n");
+        Assert.Equal(code, await job.ExitCodeAsync());
+        Assert.False(IsRunning(step));
+        Assert.Null((await cli.Client.GetAsync("cleanup")).Result);
+    }
+
+    [Fact]
+    public async Task Lock_kills_leftover_processes_that_ignore_SIGTERM_but_spares_the_callers_children()
+    {
+        using var job = cli.Start(
+            """
+            cat <&0 > /dev/null & echo reader $!
+            exec $FC lock leftover --grace 0 -- sh -c 'trap "" TERM; sleep 40 & a=$!; setsid sleep 40 & echo pids $a $!; exit 7'
+            """
+        );
+        var reader = await job.ReadAfterAsync("reader ");
+        var leftovers = (await job.ReadAfterAsync("pids ")).Split(' ');
+        Assert.Equal(7, await job.ExitCodeAsync());
+        Assert.DoesNotContain(leftovers, IsRunning);
+        Assert.True(IsRunning(reader));
+        await Command.RunAsync(Command.Program("kill", reader));
+    }
+
+    [Fact]
+    public async Task Lock_kills_orphans_in_other_sessions_when_the_lock_is_lost()
+    {
+        using var job = cli.Start("exec $FC lock lost --lease 3 -- sh -c '(setsid sleep 40 & echo pid $!); sleep 40'");
+        var orphan = await job.ReadAfterAsync("pid ");
+        Assert.True((await cli.Client.DeleteAsync("lost")).IsDone);
+        var code = await job.ExitCodeAsync();
+        Assert.Equal((4, false), (code, IsRunning(orphan)));
+    }
+
+    [Fact]
+    public async Task Lock_kills_the_running_program_when_the_firecloud_process_is_killed()
+    {
+        // The test must not kill firecloud before the watchdog is armed, which happens just after the command starts. The command
+        // therefore stops itself first. Only the supervision loop resumes it, so its output proves that the watchdog is armed.
+        using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 40 & echo pid $!; wait'");
+        var step = await job.ReadAfterAsync("pid ");
+        await job.SignalAsync("KILL");
+        Assert.True(SpinWait.SpinUntil(() => !IsRunning(step), TimeSpan.FromSeconds(10)));
+    }
+
+    [Fact]
+    public async Task Lock_resolves_programs_through_PATH_and_returns_shell_exit_codes()
+    {
+        var result = await cli.RunAsync(
+            """
+            echo 'echo local "$@"' > uname; cp uname only-here; cp uname plain; chmod +x uname only-here
+            $FC lock path -- uname
+            PATH=":$PATH" $FC lock path -- only-here; echo $?
+            $FC lock path -- ./plain; echo $?
+            $FC lock path -- ./only-here --help /h '' -- @plain --wait
+            """
+        );
+        Assert.Equal("Linux\n127\n126\nlocal --help /h  -- @plain --wait\n", result.Output);
+    }
+
+    [Theory]
+    [InlineData("$FC")]
+    [InlineData("bash $SCRIPT")]
+    public async Task Lock_passes_the_callers_process_state_to_the_command(string firecloud)
+    {
+        var info = cli.Script(
+            $$"""
+            umask 027; ulimit -Sn 500; trap '' USR1; exec 7< /dev/null
+            export BINARY=$'\xff' root=mine FIRECLOUD_SERVERS=$FIRECLOUD_NODES
+            node=$FIRECLOUD_NODES; unset FIRECLOUD_NODES
+            echo 'umask; cat /proc/self/limits; grep -E "^Sig(Ign|Blk)" /proc/self/status; ls /proc/self/fd
+                env | grep -avE "^(_|SHLVL|FIRECLOUD_LOCK_TOKEN)=" | sort' > state
+            bash state > direct
+            {{firecloud}} lock state --node $node -- bash state > locked
+            grep -c -a -e ^0027 -e ^root=mine direct; diff -a direct locked
+            """
+        );
+        info.Environment["SCRIPT"] = Path.Combine(Command.Root, "scripts", "firecloud");
+        info.Environment["FIRECLOUD_DLL"] = Command.HostDll;
+        var result = await Command.RunAsync(info);
+        Assert.True(result is { ExitCode: 0, Output: "2\n" }, $"{result}");
+    }
+
+    [Fact]
+    public async Task Lock_lets_the_command_read_the_terminal_and_Ctrl_C_reaches_the_caller()
+    {
+        using var terminal = cli.Start(
+            """
+            cat > caller <<'END'
+            trap 'echo caller interrupted' INT
+            $FC lock terminal -- sh -c 'echo reading; read a; echo "got $a"; read a'
+            echo "code $?"; read b; echo "then $b"
+            END
+            SHELL=/bin/sh exec script -qec 'exec bash caller' /dev/null
+            """
+        );
+        await terminal.ReadAfterAsync("reading");
+        await terminal.TypeAsync("one\n");
+        Assert.Equal("one", await terminal.ReadAfterAsync("got "));
+        await terminal.TypeAsync("\u0003");
+        await terminal.ReadAfterAsync("caller interrupted");
+        Assert.Equal("130", await terminal.ReadAfterAsync("code "));
+        await terminal.TypeAsync("two\n");
+        Assert.Equal("two", await terminal.ReadAfterAsync("then "));
+        Assert.Null((await cli.Client.GetAsync("terminal")).Result);
+    }
+
+    private static bool IsRunning(string pid)
+    {
+        try
+        {
+            return !File.ReadAllText($"/proc/{pid}/stat").Contains(") Z ", StringComparison.Ordinal);
+        }
+        catch (IOException)
+        {
+            return false;
+        }
+    }
+}

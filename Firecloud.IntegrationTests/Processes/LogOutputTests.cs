@@ -1,0 +1,60 @@
+using System.Text.Json.Nodes;
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>A node whose log can't be written serves all the same, and ends in order.</summary>
+public sealed class LogOutputTests
+{
+    [Theory]
+    [InlineData("exec \"$@\" > /dev/full 2>&1", "TERM")]
+    // A pipe that is full, whose reader stands still.
+    [InlineData("mkfifo $PIPE && exec 3<> $PIPE && rm $PIPE && head -c 65536 /dev/zero >&3 && exec \"$@\" >&3", "TERM")]
+    // Whoever runs the tests under nohup hands down that the signal is to be ignored.
+    [InlineData("exec env --default-signal=HUP \"$@\"", "HUP")]
+    public async Task It_answers_and_ends_with_code_0(string shell, string signal)
+    {
+        var addresses = FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}").ToArray();
+        var host = Command.Host(["0", .. addresses, "--memory"]);
+        var info = Command.Program("bash", ["-c", shell, "bash", host.FileName, .. host.ArgumentList]);
+        info.Environment["PIPE"] = Path.Combine(Path.GetTempPath(), $"firecloud-{Guid.NewGuid():n}");
+        await using var node = ServerProcess.Start(info);
+        await using (
+            await FirecloudClient.ConnectAsync(
+                [addresses[0]],
+                new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(60) }
+            )
+        ) { }
+        var (code, _) = await node.EndAsync(signal);
+        Assert.True(code == 0, $"{code}: {node.Log}");
+    }
+
+    [Fact]
+    public async Task As_json_each_line_is_an_object_with_the_lines_number()
+    {
+        var info = Command.Host("0", $"127.0.0.1:{FreePorts.Udp(1)[0]}", "--memory");
+        info.Environment["FIRECLOUD__LOG_FORMAT"] = "json";
+        await using var node = ServerProcess.Start(info);
+        for (var i = 0; i < 600 && !node.Log.Contains("Firecloud node 0", StringComparison.Ordinal); i++)
+            await Task.Delay(50);
+        var (code, _) = await node.EndAsync("TERM");
+        Assert.Equal(0, code);
+        var lines = node.Log.Split('\n', StringSplitOptions.RemoveEmptyEntries).Select(l => JsonNode.Parse(l)!).ToList();
+        Assert.Contains(lines, l => (int)l["EventId"]! == 321 && (string)l["LogLevel"]! == "Information");
+        Assert.Contains(lines, l => (int)l["EventId"]! == 203 && (string)l["Category"]! == "links");
+    }
+
+    [Fact]
+    public async Task Told_to_end_while_it_starts_it_ends_with_code_0_or_by_the_signal()
+    {
+        // Whatever it is at: the runtime's start, in which the signal ends it, or Akka's.
+        foreach (var afterMs in new[] { 300, 600, 900 })
+        {
+            await using var node = ServerProcess.StartHost(["0", .. FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}"), "--memory"]);
+            await Task.Delay(afterMs);
+            var (code, _) = await node.EndAsync("TERM");
+            Assert.True(code is 0 or 128 + 15, $"after {afterMs} ms: {code}\n{node.Log}");
+        }
+    }
+}

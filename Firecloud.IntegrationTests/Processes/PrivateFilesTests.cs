@@ -1,0 +1,30 @@
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>What a node writes its own user alone can read, whatever the umask it was started with.</summary>
+public sealed class PrivateFilesTests
+{
+    private const UnixFileMode Others = (UnixFileMode)0b000_111_111;
+
+    [Fact]
+    public async Task What_a_node_writes_its_own_user_alone_can_read()
+    {
+        var folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
+        var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
+        var data = Path.Combine(folder, "data");
+        await using (ServerProcess.Start(Command.Host("0", address, "--data", data)))
+        {
+            await using var client = await FirecloudClient.ConnectAsync(
+                [address],
+                new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) }
+            );
+            Assert.True((await client.PutAsync("key", "value")).IsDone);
+            var files = new DirectoryInfo(data).EnumerateFileSystemInfos("*", SearchOption.AllDirectories).ToList();
+            Assert.Contains(files, f => f.Name.EndsWith(".log", StringComparison.Ordinal));
+            Assert.All(files, f => Assert.True((f.UnixFileMode & Others) == 0, $"{f.FullName}: {f.UnixFileMode}"));
+        }
+        Directory.Delete(folder, recursive: true);
+    }
+}

@@ -1,0 +1,145 @@
+using Firecloud.Transport;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Secrets from files and from the environment, with processes as operators run them.</summary>
+public sealed class SecretTests : IAsyncLifetime
+{
+    private const string Members = TestSecrets.Members;
+
+    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
+    private readonly List<ServerProcess> _nodes = [];
+    private string[] _addresses = [];
+
+    private string MembersFile => Path.Combine(_folder, "members");
+
+    private string ClientsFile => Path.Combine(_folder, "clients");
+
+    // One node has the file from its arguments, the other one from its environment.
+    public async Task InitializeAsync()
+    {
+        _addresses = [.. FreePorts.Udp(2).Select(p => $"127.0.0.1:{p}")];
+        await TestSecrets.WriteAsync(MembersFile, $"{Members}\n");
+        for (var i = 0; i < 2; i++)
+        {
+            await File.WriteAllTextAsync(
+                ConfigFile(i),
+                $$"""
+                akka.remote.firecloud-udp.derived-client-secret = on
+                firecloud {
+                  node = {{i}}
+                  members = [{{string.Join(", ", _addresses.Select(a => $"\"{a}\""))}}]
+                  votes = [1, 1]
+                }
+                """
+            );
+        }
+        _nodes.Add(ServerProcess.StartHost("--config", ConfigFile(0), "--secret-file", MembersFile));
+        _nodes.Add(ServerProcess.Start(WithSecret(MembersFile, "--config", ConfigFile(1))));
+    }
+
+    public async Task DisposeAsync()
+    {
+        foreach (var node in _nodes)
+            await node.DisposeAsync();
+        Directory.Delete(_folder, recursive: true);
+    }
+
+    [Fact]
+    public async Task Nodes_and_clients_with_the_secret_work_together_and_others_are_refused()
+    {
+        var printed = await Command.RunAsync(Command.Host("client-secret", "--secret-file", MembersFile));
+        Assert.True(printed is { ExitCode: 0, Errors: "" }, $"{printed}");
+        Assert.Equal(Secrets.ForClients(Members), printed.Output.TrimEnd('\n'));
+        Assert.Equal(printed, await Command.RunAsync(WithSecret(MembersFile, "client-secret")));
+        await TestSecrets.WriteAsync(ClientsFile, printed.Output);
+        Assert.Null(Secrets.Weakness((await Command.RunAsync(Command.Host("new-secret"))).Output.TrimEnd('\n')));
+
+        // The first put waits until the two have founded their cluster, which they can't without a common secret.
+        var put = await PutUntilDoneAsync();
+        Assert.True(put is { ExitCode: 0, Output: "done\n" }, $"{put}\n{Logs}");
+        var get = await Command.RunAsync(WithSecret(ClientsFile, "get", "k", "--node", _addresses[1]));
+        Assert.True(get is { ExitCode: 0, Output: "v\n" }, $"{get}\n{Logs}");
+
+        var orders = await Command.RunAsync(Command.Host("bootstrap", "--node", _addresses[0], "--secret-file", ClientsFile));
+        Assert.Contains("Orders need the members' secret", $"{orders}", StringComparison.Ordinal);
+        // The outcome is refused (exit code 3), because the client's read-only probe fails and the command is never sent.
+        Assert.Equal(3, orders.ExitCode);
+        await TestSecrets.WriteAsync(Path.Combine(_folder, "other"), TestSecrets.Other);
+        foreach (var arguments in new string[][] { [], ["--secret-file", Path.Combine(_folder, "other")] })
+        {
+            var refused = await Command.RunAsync(
+                Command.Host(["put", "k", "w", "--node", _addresses[0], "--timeout", "1000", .. arguments])
+            );
+            Assert.True(refused is { ExitCode: 3, Output: "" }, $"{refused}");
+        }
+        Assert.Equal("v\n", (await Command.RunAsync(WithSecret(ClientsFile, "get", "k", "--node", _addresses[0]))).Output);
+        Assert.All(_nodes, node => Assert.DoesNotContain(Members, node.Log, StringComparison.Ordinal));
+    }
+
+    [Fact]
+    public async Task A_secret_that_can_not_be_read_is_said_with_its_file()
+    {
+        var nowhere = Path.Combine(_folder, "nowhere");
+        foreach (
+            var info in new[]
+            {
+                Command.Host("--config", ConfigFile(0), "--secret-file", nowhere),
+                WithSecret(nowhere, "--config", ConfigFile(0)),
+                Command.Host("client-secret", "--secret-file", nowhere),
+                WithSecret(nowhere, "client-secret"),
+                Command.Host("get", "k", "--secret-file", nowhere),
+                WithSecret(nowhere, "status"),
+            }
+        )
+        {
+            var bad = await Command.RunAsync(info);
+            Assert.True(
+                bad.ExitCode == 2 && bad.Errors.Contains($"the file {nowhere} can't be read", StringComparison.Ordinal),
+                $"{bad}"
+            );
+        }
+        // A file that others can read: ours to mend, so nothing starts before it is.
+        var open = Path.Combine(_folder, "open");
+        await File.WriteAllTextAsync(open, Members);
+        FileModes.Set(open, FileModes.OwnFile | UnixFileMode.GroupRead | UnixFileMode.OtherRead);
+        foreach (
+            var info in new[]
+            {
+                Command.Host("--config", ConfigFile(0), "--secret-file", open),
+                Command.Host("client-secret", "--secret-file", open),
+            }
+        )
+        {
+            var bad = await Command.RunAsync(info);
+            Assert.True(bad.ExitCode == 2 && bad.Errors.Contains($"chmod 600 {open}", StringComparison.Ordinal), $"{bad}");
+        }
+        FileModes.Set(open, FileModes.OwnFile);
+        Assert.Equal(0, (await Command.RunAsync(Command.Host("client-secret", "--secret-file", open))).ExitCode);
+        var printed = await Command.RunAsync(Command.Host("new-secret"));
+        Assert.True(printed.ExitCode == 0 && Secrets.Weakness(printed.Output.TrimEnd('\n')) is null, $"{printed}");
+        var none = await Command.RunAsync(Command.Host("client-secret"));
+        Assert.True(none.ExitCode == 2 && none.Errors.Contains("--secret-file FILE", StringComparison.Ordinal), $"{none}");
+    }
+
+    private string Logs => string.Join("\n---\n", _nodes.Select(n => n.Log));
+
+    private async Task<Finished> PutUntilDoneAsync()
+    {
+        Finished put;
+        var end = DateTime.UtcNow + TimeSpan.FromSeconds(60);
+        do put = await Command.RunAsync(Command.Host("put", "k", "v", "--node", _addresses[0], "--secret-file", ClientsFile));
+        while (put.ExitCode != 0 && DateTime.UtcNow < end);
+        return put;
+    }
+
+    private string ConfigFile(int node) => Path.Combine(_folder, $"node-{node}.conf");
+
+    private static System.Diagnostics.ProcessStartInfo WithSecret(string file, params string[] arguments)
+    {
+        var info = Command.Host(arguments);
+        info.Environment["FIRECLOUD_SECRET_FILE"] = file;
+        return info;
+    }
+}

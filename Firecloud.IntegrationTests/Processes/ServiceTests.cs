@@ -1,0 +1,48 @@
+using System.Net.Sockets;
+using System.Text;
+using Firecloud.IntegrationTests.Resp;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>A node as a service of systemd.</summary>
+public sealed class ServiceTests : IDisposable
+{
+    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-service-").FullName;
+
+    public void Dispose() => Directory.Delete(_folder, recursive: true);
+
+    [Fact]
+    public async Task Systemd_hears_when_the_node_works_and_that_it_still_does()
+    {
+        using var systemd = new Socket(AddressFamily.Unix, SocketType.Dgram, ProtocolType.Unspecified);
+        systemd.Bind(new UnixDomainSocketEndPoint(Path.Combine(_folder, "notify")));
+        var info = Command.Host("0", $"127.0.0.1:{FreePorts.Udp(1)[0]}", "--memory");
+        info.Environment["NOTIFY_SOCKET"] = Path.Combine(_folder, "notify");
+        info.Environment["WATCHDOG_USEC"] = "300000";
+        await using var node = ServerProcess.Start(info);
+        var buffer = new byte[100];
+        foreach (var expected in new[] { "READY=1", "WATCHDOG=1", "WATCHDOG=1" })
+        {
+            var length = await systemd.ReceiveAsync(buffer).WaitAsync(TimeSpan.FromSeconds(30));
+            Assert.Equal(expected, Encoding.ASCII.GetString(buffer, 0, length));
+        }
+    }
+
+    [SystemdFact]
+    public async Task Systemd_takes_the_service_file()
+    {
+        var text = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "firecloud.service"));
+        var file = Path.Combine(_folder, "firecloud.service");
+        await File.WriteAllTextAsync(file, text.Replace("/opt/firecloud/Firecloud.Host", "/bin/true", StringComparison.Ordinal));
+        var found = await Command.RunAsync(Command.Program("systemd-analyze", "verify", "--man=no", file));
+        Assert.True(found is { ExitCode: 0, Errors: "" }, $"{found}");
+    }
+
+    /// <summary>Needs systemd-analyze, which comes with systemd.</summary>
+    [AttributeUsage(AttributeTargets.Method)]
+    private sealed class SystemdFactAttribute : FactAttribute
+    {
+        public SystemdFactAttribute() => Skip = Programs.WhyNot("systemd-analyze", "--version");
+    }
+}

@@ -1,0 +1,193 @@
+// RedisPackagesTests.cs - packages for .NET that people use with Redis, unchanged, at Firecloud and at a real redis-server: both
+// do what the package promises. docs/COMMANDS.md lists them.
+using Medallion.Threading.Redis;
+using Microsoft.Extensions.Caching.Distributed;
+using Microsoft.Extensions.Caching.StackExchangeRedis;
+using RedLockNet.SERedis;
+using RedLockNet.SERedis.Configuration;
+using StackExchange.Redis;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Resp;
+
+public sealed class RedisPackagesTests
+{
+    [Theory]
+    [MemberData(nameof(Servers))]
+    public async Task Microsofts_cache(string server)
+    {
+        await using var redis = await RedisOrFirecloud.StartAsync(server);
+        using var cache = new RedisCache(
+            new RedisCacheOptions
+            {
+                ConnectionMultiplexerFactory = () => Task.FromResult(redis.Connection),
+                InstanceName = "app:",
+            }
+        );
+        await cache.SetStringAsync(
+            "a",
+            "one",
+            new DistributedCacheEntryOptions { AbsoluteExpirationRelativeToNow = TimeSpan.FromMinutes(5) }
+        );
+        Assert.Equal("one", await cache.GetStringAsync("a"));
+        cache.Set("b", [0, 1, 255], new DistributedCacheEntryOptions { SlidingExpiration = TimeSpan.FromSeconds(2) });
+        Assert.Equal([0, 1, 255], cache.Get("b"));
+        await cache.SetStringAsync("for ever", "x", new DistributedCacheEntryOptions());
+        Assert.Null(await cache.GetAsync("nosuch"));
+
+        // Each use makes it live as long again; unused it goes.
+        await redis.PassAsync(3, () => cache.RefreshAsync("b"));
+        Assert.NotNull(await cache.GetAsync("b"));
+        await redis.PassAsync(3);
+        Assert.Null(await cache.GetAsync("b"));
+
+        await cache.RemoveAsync("a");
+        Assert.Null(await cache.GetAsync("a"));
+        Assert.Equal("x", await cache.GetStringAsync("for ever"));
+    }
+
+    [Theory]
+    [MemberData(nameof(Servers))]
+    public async Task Locks_of_StackExchange_Redis(string server)
+    {
+        await using var redis = await RedisOrFirecloud.StartAsync(server);
+        var database = redis.Database;
+        var minute = TimeSpan.FromMinutes(1);
+        Assert.True(await database.LockTakeAsync("lock", "me", minute));
+        Assert.False(await database.LockTakeAsync("lock", "you", minute));
+        Assert.Equal("me", await database.LockQueryAsync("lock"));
+        Assert.False(await database.LockExtendAsync("lock", "you", 2 * minute));
+        Assert.True(await database.LockExtendAsync("lock", "me", 2 * minute));
+        Assert.InRange((await database.KeyTimeToLiveAsync("lock"))!.Value, minute, 2 * minute);
+        // Who does not hold it can't release it.
+        Assert.False(await database.LockReleaseAsync("lock", "you"));
+        Assert.Equal("me", await database.LockQueryAsync("lock"));
+        Assert.True(await database.LockReleaseAsync("lock", "me"));
+        Assert.True(await database.LockTakeAsync("lock", "you", minute));
+    }
+
+    [Theory]
+    [MemberData(nameof(Servers))]
+    public async Task Transactions_of_StackExchange_Redis_about_one_key(string server)
+    {
+        await using var redis = await RedisOrFirecloud.StartAsync(server);
+        var database = redis.Database;
+        await database.HashSetAsync("order", [new("state", "new"), new("changes", 0)]);
+
+        var transaction = database.CreateTransaction();
+        transaction.AddCondition(Condition.HashEqual("order", "state", "new"));
+        var set = transaction.HashSetAsync("order", "state", "paid");
+        var changes = transaction.HashIncrementAsync("order", "changes");
+        Assert.True(await transaction.ExecuteAsync());
+        Assert.Equal((false, 1), (await set, await changes));
+
+        transaction = database.CreateTransaction();
+        transaction.AddCondition(Condition.HashEqual("order", "state", "new"));
+        set = transaction.HashSetAsync("order", "state", "cancelled");
+        Assert.False(await transaction.ExecuteAsync());
+        await Assert.ThrowsAnyAsync<OperationCanceledException>(() => set);
+        Assert.Equal("paid", await database.HashGetAsync("order", "state"));
+
+        transaction = database.CreateTransaction();
+        transaction.AddCondition(Condition.KeyNotExists("once"));
+        _ = transaction.StringSetAsync("once", "1");
+        _ = transaction.KeyExpireAsync("once", TimeSpan.FromMinutes(1));
+        Assert.True(await transaction.ExecuteAsync());
+        Assert.NotNull(await database.KeyTimeToLiveAsync("once"));
+    }
+
+    [Theory]
+    [MemberData(nameof(Servers))]
+    public async Task DistributedLock_Redis(string server)
+    {
+        await using var redis = await RedisOrFirecloud.StartAsync(server);
+        var mine = Lock();
+        var yours = Lock();
+        await using (var held = await mine.AcquireAsync())
+        {
+            Assert.Null(await yours.TryAcquireAsync());
+            // It renews what it holds: the lock outlives its first expiry.
+            await redis.PassAsync(2);
+            Assert.Null(await yours.TryAcquireAsync());
+            Assert.False(held.HandleLostToken.IsCancellationRequested);
+        }
+        await using var next = await yours.TryAcquireAsync();
+        Assert.NotNull(next);
+        // A lock that another one has taken by force is lost, and its holder is told.
+        await redis.Database.StringSetAsync("name", "other");
+        var lost = new TaskCompletionSource();
+        await using var told = next.HandleLostToken.Register(lost.SetResult);
+        await lost.Task.WaitAsync(TimeSpan.FromSeconds(30));
+
+        RedisDistributedLock Lock() =>
+            new("name", redis.Database, options =>
+                options
+                    .Expiry(TimeSpan.FromSeconds(1))
+                    .MinValidityTime(TimeSpan.FromMilliseconds(500))
+                    .ExtensionCadence(TimeSpan.FromMilliseconds(200))
+            );
+    }
+
+    [Theory]
+    [MemberData(nameof(Servers))]
+    public async Task RedLock_net(string server)
+    {
+        await using var redis = await RedisOrFirecloud.StartAsync(server);
+        using var factory = RedLockFactory.Create([new RedLockMultiplexer(redis.Connection)]);
+        using (var mine = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(1)))
+        {
+            Assert.True(mine.IsAcquired, $"{mine.Status}");
+            await redis.PassAsync(2);
+            using var yours = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(1));
+            Assert.False(yours.IsAcquired);
+            Assert.True(mine.IsAcquired);
+            Assert.InRange(mine.ExtendCount, 1, int.MaxValue);
+        }
+        using var next = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(1));
+        Assert.True(next.IsAcquired, $"{next.Status}");
+    }
+
+    public static TheoryData<string> Servers => ["Firecloud", "redis-server"];
+}
+
+/// <summary>A cluster or a real redis-server, and a client of it.</summary>
+internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultiplexer connection) : IAsyncDisposable
+{
+    public IConnectionMultiplexer Connection => connection;
+
+    public IDatabase Database => connection.GetDatabase();
+
+    public static async Task<RedisOrFirecloud> StartAsync(string server)
+    {
+        var options = new ConfigurationOptions { SyncTimeout = 20_000, AsyncTimeout = 20_000 };
+        if (server != "Firecloud")
+        {
+            var real = await RealRedis.StartAsync();
+            options.EndPoints.Add("127.0.0.1", real.Port);
+            return new RedisOrFirecloud(real, await ConnectionMultiplexer.ConnectAsync(options));
+        }
+        var cluster = await RespCluster.StartAsync();
+        for (var node = 0; node < cluster.Nodes.Count; node++)
+            options.EndPoints.Add("127.0.0.1", cluster.Port(node));
+        return new RedisOrFirecloud(cluster, await ConnectionMultiplexer.ConnectAsync(options));
+    }
+
+    /// <summary>Comes back once a key that lives so long is gone: by the server's clock the time has passed.</summary>
+    /// <param name="seconds">How long.</param>
+    /// <param name="meanwhile">Done again and again.</param>
+    public async Task PassAsync(int seconds, Func<Task>? meanwhile = null)
+    {
+        await Database.StringSetAsync("clock", "", TimeSpan.FromSeconds(seconds));
+        while (await Database.KeyExistsAsync("clock"))
+        {
+            await (meanwhile?.Invoke() ?? Task.CompletedTask);
+            await Task.Delay(50);
+        }
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await connection.DisposeAsync();
+        await server.DisposeAsync();
+    }
+}

@@ -1,0 +1,195 @@
+// WebServerTests.cs - the node's HTTP: health, status, metrics, keys, members, and who may ask for them.
+using System.Net;
+using System.Text.Json.Nodes;
+using System.Text.RegularExpressions;
+using Firecloud.Client;
+using Firecloud.Host.Web;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Web;
+
+/// <summary>Four nodes, the HTTP of the first, and a browser there.</summary>
+public sealed class WebNodes : IAsyncLifetime
+{
+    internal TestCluster Cluster { get; private set; } = null!;
+
+    internal WebServer Server { get; private set; } = null!;
+
+    internal HttpClient Browser { get; private set; } = null!;
+
+    public async Task InitializeAsync()
+    {
+        Cluster = await TestCluster.StartAsync(settings: "firecloud.http.listen = \"127.0.0.1:0\"", onDisk: true, spares: 1);
+        Server = await WebServer.StartAsync(Cluster.System(0), Cluster.Node(0));
+        Browser = new HttpClient { BaseAddress = new Uri($"http://{Server.Address}") };
+        Browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
+    }
+
+    public async Task DisposeAsync()
+    {
+        Browser.Dispose();
+        await Server.DisposeAsync();
+        await Cluster.DisposeAsync();
+    }
+
+    internal async Task<(HttpStatusCode Code, string Text)> GetAsync(string path)
+    {
+        using var response = await Browser.GetAsync(path);
+        return (response.StatusCode, await response.Content.ReadAsStringAsync());
+    }
+}
+
+public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNodes>
+{
+    private readonly HttpClient _browser = nodes.Browser;
+    private readonly TestCluster _cluster = nodes.Cluster;
+
+    [Fact]
+    public async Task Events_come_again_and_again()
+    {
+        using var stream = new StreamReader(await _browser.GetStreamAsync("/api/v1/events"));
+        for (var i = 0; i < 2; i++)
+        {
+            Assert.Equal("event: cluster", await stream.ReadLineAsync());
+            var data = await stream.ReadLineAsync();
+            Assert.Equal(4, JsonNode.Parse(data!["data: ".Length..])!["nodes"]!.AsArray().Count);
+            Assert.Equal("", await stream.ReadLineAsync());
+        }
+    }
+
+    [Theory]
+    [InlineData("plain")]
+    [InlineData("a/b c+d%&?#")]
+    [InlineData("schlüssel")]
+    public async Task A_key_is_set_read_listed_changed_and_deleted(string key)
+    {
+        var path = $"/api/v1/keys/{Uri.EscapeDataString(key)}";
+        var version = await PutAsync(path, "one");
+        var entry = JsonNode.Parse((await GetAsync(path)).Text)!;
+        Assert.Equal((key, "one", version), ((string)entry["key"]!, (string)entry["text"]!, (string)entry["version"]!));
+        var list = JsonNode.Parse((await GetAsync($"/api/v1/keys?prefix={Uri.EscapeDataString(key[..2])}")).Text)!;
+        Assert.Equal([key], list["keys"]!.AsArray().Select(k => (string)k!));
+
+        await PutAsync($"{path}?expiresMs=60000", "two", version);
+        var late = await SendAsync(HttpMethod.Put, path, "three", version);
+        Assert.Equal(HttpStatusCode.PreconditionFailed, late.Code);
+        Assert.Equal("two", (string)JsonNode.Parse((await GetAsync(path)).Text)!["text"]!);
+        Assert.Equal(HttpStatusCode.OK, (await SendAsync(HttpMethod.Delete, path)).Code);
+        Assert.Equal(HttpStatusCode.NotFound, (await GetAsync(path)).Code);
+    }
+
+    [Fact]
+    public async Task Put_with_expiresMs_keep_preserves_a_sliding_expiration()
+    {
+        await using var client = FirecloudClient.For(_cluster.System(0));
+        var version = (await client.PutAsync("sliding", "one", Expiry.WhenIdleFor(TimeSpan.FromMinutes(10)))).Result;
+        var edited = await PutAsync("/api/v1/keys/sliding?expiresMs=keep", "two", version.ToString());
+
+        // Check that the key kept its sliding expiration by renewing it. A renewal writes a new version only if the expiration is
+        // sliding.
+        var renewed = (await client.GetAndRenewAsync("sliding")).Result!;
+        Assert.Equal("two", renewed.Text);
+        Assert.NotEqual(edited, renewed.Version.ToString());
+        Assert.True((await client.DeleteAsync("sliding")).IsDone);
+    }
+
+    [Theory]
+    [InlineData("PUT", "/api/v1/keys/k?expiresMs=soon", "v", "expiresMs = soon")]
+    [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Say order")]
+    [InlineData("POST", "/api/v1/members", "no json", "Say order")]
+    [InlineData("POST", "/api/v1/members", "{\"order\":\"add\",\"new\":\"h:1\",\"votes\":101}", "votes from 0 to 100")]
+    public async Task What_can_t_be_meant_is_refused_with_a_sentence(string method, string path, string body, string why)
+    {
+        var (code, text) = await SendAsync(new HttpMethod(method), path, body);
+        Assert.Equal(HttpStatusCode.BadRequest, code);
+        Assert.Contains(why, (string)JsonNode.Parse(text)!["error"]!, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task A_plan_for_the_members_is_shown_and_nothing_is_done()
+    {
+        var order = $$"""{"order":"move-master","new":"{{_cluster.NameOf(1)}}","dryRun":true}""";
+        var reply = JsonNode.Parse((await SendAsync(HttpMethod.Post, "/api/v1/members", order)).Text)!;
+        Assert.True((bool)reply["done"]!);
+        Assert.Contains(
+            $"epoch 3: {_cluster.NameOf(0)}=1, {_cluster.NameOf(1)}=2",
+            (string)reply["message"]!,
+            StringComparison.Ordinal
+        );
+        Assert.Equal(1u, _cluster.Node(0).Configuration.Epoch);
+    }
+
+    [Fact]
+    public async Task Other_sites_change_nothing_and_read_nothing()
+    {
+        using var simple = new HttpClient { BaseAddress = _browser.BaseAddress };
+        Assert.Equal(HttpStatusCode.Forbidden, (await simple.PutAsync("/api/v1/keys/k", new StringContent("v"))).StatusCode);
+        simple.DefaultRequestHeaders.Host = "firecloud.evil.example";
+        Assert.Equal(HttpStatusCode.Forbidden, (await simple.GetAsync("/api/v1/status")).StatusCode);
+    }
+
+    [Fact]
+    public async Task Metrics_are_those_that_are_documented()
+    {
+        await PutAsync("/api/v1/keys/k", "v");
+        var text = (await GetAsync("/metrics")).Text;
+        var rows = Metric()
+            .Matches(text)
+            .Where(m => m.Groups[1].Value.StartsWith("firecloud_", StringComparison.Ordinal))
+            .Select(m => $"| `{m.Groups[1].Value}` | {m.Groups[2].Value} | {m.Groups[3].Value} |")
+            .Order(StringComparer.Ordinal);
+        var documented = await File.ReadAllLinesAsync(Path.Combine(Command.Root, "docs", "metrics.md"));
+        var missing = string.Join('\n', rows.Except(documented));
+        Assert.True(missing.Length == 0, $"docs/metrics.md lacks\n{missing}");
+        Assert.Empty(documented.Where(l => l.StartsWith("| `firecloud_", StringComparison.Ordinal)).Except(rows));
+        Assert.Contains("firecloud_votes_reachable{otel_scope_name=\"Firecloud.Node\"} 5", text, StringComparison.Ordinal);
+    }
+
+    [Fact]
+    public async Task Prometheus_takes_the_metrics_and_the_alerts_and_dashboard_name_only_those_that_there_are()
+    {
+        await PutAsync("/api/v1/keys/k", "v");
+        var metrics = (await GetAsync("/metrics")).Text;
+        var checkedMetrics = await Command.RunAsync(Command.Program("promtool", "check", "metrics"), metrics);
+        Assert.True(checkedMetrics is { ExitCode: 0, Errors: "" }, $"{checkedMetrics}");
+        var alerts = Path.Combine(Command.Root, "deploy", "prometheus-alerts.yml");
+        var checkedAlerts = await Command.RunAsync(Command.Program("promtool", "check", "rules", alerts));
+        Assert.True(checkedAlerts.ExitCode == 0, $"{checkedAlerts}");
+        foreach (var file in new[] { alerts, Path.Combine(Command.Root, "deploy", "grafana-dashboard.json") })
+        {
+            var names = UsedName().Matches(await File.ReadAllTextAsync(file)).Select(m => m.Value).Distinct().ToList();
+            Assert.NotEmpty(names);
+            Assert.All(names, name => Assert.Contains($"\n{name}{{", metrics, StringComparison.Ordinal));
+        }
+    }
+
+    private Task<(HttpStatusCode Code, string Text)> GetAsync(string path) => nodes.GetAsync(path);
+
+    private async Task<string> PutAsync(string path, string value, string? version = null)
+    {
+        var (code, text) = await SendAsync(HttpMethod.Put, path, value, version);
+        Assert.True(code == HttpStatusCode.OK, text);
+        return (string)JsonNode.Parse(text)!["version"]!;
+    }
+
+    private async Task<(HttpStatusCode Code, string Text)> SendAsync(
+        HttpMethod method,
+        string path,
+        string body = "",
+        string? version = null
+    )
+    {
+        using var request = new HttpRequestMessage(method, path) { Content = new StringContent(body) };
+        if (version is not null)
+            request.Headers.TryAddWithoutValidation("If-Match", version);
+        using var response = await _browser.SendAsync(request);
+        return (response.StatusCode, await response.Content.ReadAsStringAsync());
+    }
+
+    // Labels begin as metrics do, but stand before = or within by (…).
+    [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:member|answer))")]
+    private static partial Regex UsedName();
+
+    [GeneratedRegex("^# TYPE (\\S+) (\\S+)\n(?:# UNIT .*\n)?# HELP \\S+ (.*)$", RegexOptions.Multiline)]
+    private static partial Regex Metric();
+}

@@ -1,0 +1,92 @@
+using System.CommandLine;
+using System.CommandLine.Help;
+using Firecloud.Host.Commands;
+using Xunit;
+
+namespace Firecloud.Tests.Commands;
+
+public sealed class CommandLineTests
+{
+    [Theory]
+    [InlineData("/h")]
+    [InlineData("/?")]
+    [InlineData("/h:x")]
+    [InlineData("@/etc/hostname")]
+    [InlineData("[suggest]")]
+    [InlineData("[suggest:3]")]
+    [InlineData("-5")]
+    [InlineData("-")]
+    [InlineData("true")]
+    [InlineData("put")]
+    [InlineData("get")]
+    public void Parse_treats_ordinary_words_as_data(string word)
+    {
+        var parsed = Parse("put", "--old", word, word);
+        Assert.Equal((word, word), (parsed.GetValue<string>("KEY"), parsed.GetValue<string>("VALUE")));
+        Assert.Equal(word, Parse("scan", "--values", word).GetValue<string>("PREFIX"));
+    }
+
+    [Theory]
+    [InlineData("-h")]
+    [InlineData("-?")]
+    [InlineData("-hello")]
+    [InlineData("--help")]
+    [InlineData("--help=x")]
+    [InlineData("--version")]
+    [InlineData("--json=x")]
+    [InlineData("--json:x")]
+    [InlineData("--")]
+    public void Parse_accepts_a_word_that_looks_like_an_option_only_where_it_is_unambiguous(string word)
+    {
+        Assert.Contains("To pass it as data", Error("put", "key", word), StringComparison.Ordinal);
+        Assert.Equal(word, Parse("put", "key", "--", word).GetValue<string>("VALUE"));
+        Assert.Equal(word, Parse("cas", "key", "value", "--expected", word).GetValue<string>("--expected"));
+        Assert.Equal(["echo", word], Parse("lock", "key", "--", "echo", word).GetValue<string[]>("COMMAND")!);
+    }
+
+    [Fact]
+    public void Parse_accepts_the_empty_string_as_a_value()
+    {
+        var parsed = Parse("cas", "key", "--expected=", "");
+        Assert.Equal(("", ""), (parsed.GetValue<string>("--expected"), parsed.GetValue<string>("VALUE")));
+    }
+
+    [Theory]
+    [InlineData("must follow --", "lock", "key", "make", "--wait", "5")]
+    [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
+    [InlineData("is not an option", "scan", "--value")]
+    [InlineData("requires a value", "get", "key", "--node")]
+    [InlineData("NAME is empty", "lock", "", "--", "true")]
+    [InlineData("FILE is empty", "export", "")]
+    [InlineData("--secret-file is empty", "get", "key", "--secret-file", "")]
+    [InlineData("many", "member", "add", "a:1", "--votes", "many")]
+    [InlineData("Required argument", "get", "--key-base64")]
+    public void Parse_rejects_invalid_arguments_with_a_reason(string reason, params string[] arguments) =>
+        Assert.Contains(reason, Error(arguments), StringComparison.Ordinal);
+
+    [Theory]
+    [InlineData("--help")]
+    [InlineData("put", "-h")]
+    [InlineData("member", "add", "--help")]
+    public void Parse_selects_help_when_it_is_the_only_argument_of_a_command(params string[] arguments) =>
+        Assert.IsType<HelpAction>(Parse(arguments).Action);
+
+    [Fact]
+    public async Task Parse_supports_shell_completion()
+    {
+        using var output = new StringWriter();
+        await Parse("[suggest:8]", "scan --v").InvokeAsync(new InvocationConfiguration { Output = output });
+        Assert.Contains("--values", output.ToString(), StringComparison.Ordinal);
+    }
+
+    private static string Error(params string[] arguments) => Assert.Throws<BadInputException>(() => Parse(arguments)).Message;
+
+    private static ParseResult Parse(params string[] arguments)
+    {
+        var root = new RootCommand();
+        RunCommand.AddTo(root);
+        foreach (var command in ClientCommands.All())
+            root.Subcommands.Add(command);
+        return CommandLine.Parse(root, arguments);
+    }
+}

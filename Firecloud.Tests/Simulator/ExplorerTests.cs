@@ -1,0 +1,119 @@
+// ExplorerTests.cs - small scopes are exhausted without a violation, and every trap that fits one is found in it.
+using Firecloud.Simulator.Explorer;
+using Firecloud.Simulator.Simulation;
+using Xunit;
+
+namespace Firecloud.Tests.Simulator;
+
+[Trait("Needs", "minutes")]
+public sealed class ExplorerTests
+{
+    // Ten times what any of these needs: a change of the rules that makes a scope explode fails, rather than filling the machine.
+    private static readonly ExplorationLimits Limits = new() { States = 6_000_000, Bytes = 512L << 20 };
+
+    // Traps of Simulation/Traps.cs that no scope can hold, and why.
+    private static readonly Dictionary<string, string> NotModelled = new()
+    {
+        ["repeated"] = "answers are sets of members: none can be there twice",
+        ["oldconfirm"] = "every get has a Confirm of its own",
+        ["withheldvalue"] = "values are small",
+        ["evictlookup"] = "a blind write waits for the Lookup of its key",
+        ["repeatedrequests"] = "a request is run once by a coordinator: the transport's promise",
+        ["forgottenorder"] = "every gateway is remembered",
+        ["belowfloor"] = "a floor's ballot is never above what its coordinator knows",
+        ["toldexpired"] = "nothing expires",
+        ["readerexpires"] = "nothing expires",
+        ["lateread"] = "nothing expires",
+        ["earlyexpiry"] = "nothing expires",
+        ["leasebyclock"] = "nothing expires",
+        ["lateexpiry"] = "nothing expires",
+        ["foundexpired"] = "nothing expires",
+        ["expiredno"] = "nothing expires",
+        ["believedreport"] = "nothing expires",
+        ["nosettle"] = "nobody watches",
+        ["toldinflight"] = "nobody watches",
+        ["listfirst"] = "nobody watches",
+        ["oldlineage"] = "nobody watches",
+        ["earlytoken"] = "nobody watches",
+        ["coveredhole"] = "the model has no watchers",
+        ["latefirstwrite"] = "the model has no watchers",
+        ["adoptedlease"] = "the model has no expiry",
+        ["unsynced"] = "every step is synced at once",
+        ["unsyncedread"] = "every step is synced at once",
+        ["unsyncedpromise"] = "every step is synced at once",
+    };
+
+    public static TheoryData<string> Scopes => [.. NamedScope.Small.Select(s => s.Name)];
+
+    public static TheoryData<string> Traps => [.. NamedScope.ByTrap.Keys];
+
+    [Theory, MemberData(nameof(Scopes))]
+    public void Small_scope_is_exhausted_without_a_violation(string name)
+    {
+        var (result, trace) = Explore(NamedScope.Choose([name])[0].Flags, ModelRules.Protocol, Limits);
+        Assert.True(result.Ending == Ending.Exhausted, $"{result}{trace}");
+    }
+
+    [Theory, MemberData(nameof(Traps))]
+    public void Trap_is_found_in_its_scope_and_nothing_is_with_the_rule(string trap)
+    {
+        var flags = NamedScope.ByTrap[trap];
+        var found = Explore(flags, ModelRules.Without(trap), Limits).Result;
+        Assert.True(found.Ending == Ending.Violation, found.ToString());
+        var (sound, trace) = Explore(flags, ModelRules.Protocol, Limits with { States = found.States });
+        Assert.True(sound.Ending != Ending.Violation, $"{sound}{trace}");
+    }
+
+    [Fact]
+    public void Every_trap_of_the_simulator_has_a_scope_here_or_a_reason_why_not()
+    {
+        Assert.Equal(Trap.All.Select(t => t.Name).Order(), NamedScope.ByTrap.Keys.Concat(NotModelled.Keys).Order());
+        Assert.Equal(ModelRules.ByTrap.Keys.Order(), NamedScope.ByTrap.Keys.Order());
+    }
+
+    [Fact]
+    public void Promises_of_heard_records_close_heardabove_without_the_belts()
+    {
+        var (result, trace) = Explore(
+            NamedScope.ByTrap["heardabove"],
+            new ModelRules { HasLost = false, IsBelow = false },
+            Limits
+        );
+        Assert.True(result.Ending == Ending.Exhausted, $"{result}{trace}");
+    }
+
+    [Fact]
+    public void The_way_to_a_violation_is_told_step_by_step()
+    {
+        var (result, trace) = Explore(NamedScope.ByTrap["quorum2"], ModelRules.Without("quorum2"), Limits);
+        Assert.Contains(result.Violation!, trace, StringComparison.Ordinal);
+        Assert.Contains("goes to coordinator", trace, StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData("--calls q")]
+    [InlineData("--calls p@7")]
+    [InlineData("--votes 1,1,1,1,1")]
+    [InlineData("--votes 0,0")]
+    [InlineData("--changes +3")]
+    [InlineData("--changes +0,1")]
+    [InlineData("--votes 1,0 --changes -1")]
+    [InlineData("--changes 0=1")]
+    [InlineData("--with nothing")]
+    [InlineData("--rounds 40")]
+    [InlineData("--rounds")]
+    [InlineData("--rounds 0")]
+    [InlineData("--coordinators 0")]
+    [InlineData("--calls p:0")]
+    [InlineData("--calls p:2,g:1")]
+    [InlineData("--calls p --calls g")]
+    [InlineData("--nothing 1")]
+    public void Scope_that_can_not_be_is_refused(string flags) => Assert.Throws<ArgumentException>(() => new Scope(flags));
+
+    private static (ExplorationResult Result, string Trace) Explore(string flags, ModelRules rules, ExplorationLimits limits)
+    {
+        var exploration = new Exploration(new Scope(flags), rules, limits);
+        var result = exploration.Run();
+        return (result, string.Concat(exploration.Trace().Select(line => Environment.NewLine + line)));
+    }
+}

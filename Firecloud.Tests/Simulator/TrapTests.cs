@@ -1,0 +1,68 @@
+// TrapTests.cs - the simulator finds every planted bug: rare ones by directed schedules, the others by random ones.
+// docs/testing.md has the table.
+using Firecloud.Simulator.Simulation;
+using Firecloud.Protocol;
+using Xunit;
+
+namespace Firecloud.Tests.Simulator;
+
+[Trait("Needs", "minutes")]
+public sealed class TrapTests
+{
+    // Several times what was needed when this was written: a change elsewhere moves the number.
+    private const ulong MostSchedules = 6000;
+
+    public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
+
+    public static TheoryData<string> Random => [.. Trap.All.Select(t => t.Name).Where(n => !Scripts.ByName.ContainsKey(n))];
+
+    [Theory, MemberData(nameof(Scripted))]
+    public void Directed_schedule_is_linearizable_under_the_protocol_and_not_under_its_trap(string script)
+    {
+        var sound = Scripts.Play(script, Rules.Protocol);
+        Assert.True(sound.IsOk, sound.IsOk ? "" : sound.Report());
+        var trapped = Scripts.Play(script, Trap.Named(Scripts.TrapOf(script)).Make());
+        Assert.True(trapped.Failure == FailureKind.NotLinearizable, trapped.Report());
+    }
+
+    [Theory, MemberData(nameof(Random))]
+    public void Random_schedules_find_the_trap(string name)
+    {
+        var trap = Trap.Named(name);
+        for (var seed = 0ul; seed < MostSchedules; seed++)
+        {
+            if (trap.RunFocused(seed).ShowsTrap)
+                return;
+        }
+        Assert.Fail($"The trap {name} was not noticed within {MostSchedules} schedules.");
+    }
+
+    // What finds the trap is not found with the rule: random schedules seldom forget as many gateways.
+    [Fact]
+    public void The_schedules_of_forgottenorder_are_linearizable_under_the_protocol()
+    {
+        var sound = Trap.Named("forgottenorder") with { Make = () => Rules.Protocol };
+        for (var seed = 0ul; seed < 400; seed++)
+        {
+            var result = sound.RunFocused(seed);
+            Assert.True(result.IsOk, result.IsOk ? "" : result.Report());
+        }
+    }
+
+    // Each of the two is a belt: it mends these schedules without what the protocol rests on, but not every one.
+    [Theory]
+    [InlineData("heardabove")]
+    [InlineData("heardabove, an increment")]
+    [InlineData("heardabove, in a recovery")]
+    public void Each_belt_of_heardabove_mends_its_schedules(string script)
+    {
+        foreach (var belt in (Rules[])[new PlantedRules.OnlyOwnersYield(), new PlantedRules.OnlyReplicasRefuse()])
+        {
+            var result = Scripts.Play(script, belt);
+            Assert.False(result.CallersSeeTrap, result.Report()); // the state is wrong all the same, and noticed
+        }
+    }
+
+    [Fact]
+    public void Every_script_belongs_to_a_trap() => Assert.All(Scripts.ByName.Keys, name => Trap.Named(Scripts.TrapOf(name)));
+}

@@ -1,0 +1,115 @@
+// LabWatchers.cs - watchers of one prefix, each a client of its own that begins at another node, and writers for them. Each key
+// is written up to three times and then never again: a change that a watcher misses stays missed.
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using Firecloud.Client;
+using Firecloud.Testing.Checker;
+
+namespace Firecloud.Lab;
+
+/// <summary>Watchers at work.</summary>
+internal sealed class LabWatchers : IAsyncDisposable
+{
+    private const string Prefix = "watched/";
+    private const int Writers = 3;
+    private static readonly TimeSpan Pace = TimeSpan.FromMilliseconds(10);
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
+
+    private readonly HistoryRecorder _recorder = new();
+    private readonly CancellationTokenSource _stopWriting = new();
+    private readonly CancellationTokenSource _stopWatching = new();
+    private readonly FirecloudClient[] _clients;
+    private readonly LibraryLabClient _writer;
+    private readonly ConcurrentQueue<Told>[] _told;
+    private readonly Task _writing;
+    private readonly Task[] _watching;
+
+    private LabWatchers(FirecloudClient[] clients, int seed)
+    {
+        (_clients, _writer) = (clients, new LibraryLabClient(clients[0]));
+        _told = [.. clients.Select(_ => new ConcurrentQueue<Told>())];
+        _watching = [.. clients.Select((_, i) => Task.Run(() => WatchAsync(i)))];
+        _writing = Task.WhenAll(Enumerable.Range(0, Writers).Select(i => Task.Run(() => WriteAsync(i, new Random(seed + i)))));
+    }
+
+    public static async Task<LabWatchers> StartAsync(FirecloudStore store, int watchers, int seed) =>
+        new(await Task.WhenAll(Enumerable.Range(0, watchers).Select(_ => store.ConnectAsync())), seed);
+
+    /// <summary>Ends the writing, lets the watchers catch up, and judges them.</summary>
+    /// <returns>How many changes and gaps they were told, and what must not be.</returns>
+    public async Task<(int Changes, int Gaps, IReadOnlyList<string> Troubles)> StopAsync()
+    {
+        await _stopWriting.CancelAsync();
+        await _writing;
+        var keys = _recorder.ToHistory().Select(o => o.Key).Distinct().ToArray();
+        // Read again each time: a write that ended unknown may be decided late.
+        for (var clock = Stopwatch.StartNew(); ; await Task.Delay(500))
+        {
+            var read = await Task.WhenAll(keys.Select(key => RunAsync(Operation.Get(Writers, key))));
+            var there = keys.Zip(read).Where(r => r.Second.Value is not null).ToDictionary(r => r.First, r => r.Second.Value!);
+            var told = _told.Select(t => t.ToArray()).ToArray();
+            var unread = read.Count(r => r.Outcome != Outcome.Done);
+            if ((unread > 0 || told.Any(t => WatchChecker.Missed(t, there).Any())) && clock.Elapsed < Patience)
+                continue;
+            var history = _recorder.ToHistory();
+            var troubles = told.SelectMany(
+                    (t, i) => WatchChecker.Check(history, t, there).Take(3).Select(w => $"watcher {i}, {w}")
+                )
+                .Concat(_watching.Where(w => w.IsCompleted).Select(w => $"a watch has ended: {w.Exception}"))
+                .ToList();
+            if (unread > 0 || there.Count == 0)
+                troubles.Add($"{there.Count} watched keys are there, and {unread} could not be read");
+            var gaps = told.Sum(t => t.Count(e => e.Key is null));
+            return (told.Sum(t => t.Length) - gaps, gaps, troubles);
+        }
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        await _stopWriting.CancelAsync();
+        await _stopWatching.CancelAsync();
+        await Task.WhenAll([_writing, .. _watching]).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
+        foreach (var client in _clients)
+            await client.DisposeAsync();
+        _stopWriting.Dispose();
+        _stopWatching.Dispose();
+    }
+
+    private async Task WriteAsync(int number, Random random)
+    {
+        for (var i = 0; !_stopWriting.IsCancellationRequested; i++)
+        {
+            var (key, writes) = ($"{Prefix}{number}.{i}", random.Next(1, 4));
+            for (var write = 0; write < writes; write++)
+            {
+                await RunAsync(
+                    write > 0 && random.Next(3) == 0 ? Operation.Delete(number, key) : Operation.Put(number, key, $"{write}")
+                );
+                await Task.Delay(Pace * 2 * random.NextDouble());
+            }
+        }
+    }
+
+    private async Task<Answer> RunAsync(Operation operation)
+    {
+        var call = _recorder.Call(operation);
+        var answer = (await _writer.RunAsync(operation, TimeSpan.FromSeconds(5))).Answer;
+        _recorder.Return(call, answer);
+        return answer;
+    }
+
+    private async Task WatchAsync(int number)
+    {
+        var client = _clients[number];
+        var nodes = client.Nodes.Contacts.Order(StringComparer.Ordinal).ToArray();
+        client.Nodes.Preferred = nodes[number % nodes.Length];
+        await foreach (var told in client.WatchAsync(Prefix, cancellationToken: _stopWatching.Token))
+        {
+            if (told.Kind == WatchEventKind.Current)
+                continue;
+            var key = told.Kind == WatchEventKind.Gap ? null : told.Key.Text;
+            var version = LibraryLabClient.VersionOf(told.Entry?.Version ?? default) ?? default;
+            _told[number].Enqueue(new Told(_recorder.Now(), key, told.Entry?.Text, version));
+        }
+    }
+}

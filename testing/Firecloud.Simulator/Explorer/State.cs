@@ -1,0 +1,74 @@
+// State.cs - one state of the model, as words; Layout.cs says which word is what.
+namespace Firecloud.Simulator.Explorer;
+
+internal sealed class State(Layout layout)
+{
+    private readonly int _replicaSize = layout.ReplicaSize;
+    private readonly int _owners = layout.Owners;
+    private readonly int _calls = layout.Calls;
+    private readonly int _jobs = layout.Jobs;
+    private readonly int _globals = layout.Globals;
+    private readonly int _messages = layout.Messages;
+    private readonly int _linearizations = layout.Linearizations;
+
+    public readonly long[] Words = new long[layout.Size];
+
+    public ref long Replica(int replica, int field) => ref Words[replica * _replicaSize + field];
+
+    public ref long Owner(int coordinator, int field) => ref Words[_owners + coordinator * OwnerAt.Size + field];
+
+    public ref long Call(int call, int field) => ref Words[_calls + call * CallAt.Size + field];
+
+    public ref long Job(int job, int field) => ref Words[_jobs + job * JobAt.Size + field];
+
+    public ref long Global(int field) => ref Words[_globals + field];
+
+    /// <summary>The record of an Accept.</summary>
+    public ref long Message(int message) => ref Words[_messages + 2 * message];
+
+    public ref long Marks(int message) => ref Words[_messages + 2 * message + 1];
+
+    public ref long Linearization(int number) => ref Words[_linearizations + number];
+
+    public int Messages => (int)Words[_globals + GlobalAt.Messages];
+
+    public int Linearizations => (int)Words[_globals + GlobalAt.Linearizations];
+
+    /// <summary>The words that are in use: what lies behind them is left from other states.</summary>
+    public Span<long> Body => Words.AsSpan(0, _messages + 2 * Messages);
+
+    public Span<long> History => Words.AsSpan(_linearizations, Linearizations);
+
+    public void ClearJob(int job) => Array.Clear(Words, _jobs + job * JobAt.Size, JobAt.Size);
+
+    public void ClearOwner(int coordinator) => Array.Clear(Words, _owners + coordinator * OwnerAt.Size, OwnerAt.Size);
+
+    /// <summary>What section 6 keeps of a call.</summary>
+    public void ClearAttempts(int call) =>
+        Array.Clear(Words, _calls + call * CallAt.Size + CallAt.Attempt, CallAt.Size - CallAt.Attempt);
+
+    public void CopyFrom(State other)
+    {
+        other.Body.CopyTo(Words);
+        other.History.CopyTo(Words.AsSpan(_linearizations));
+    }
+
+    /// <summary>64 bits that tell states apart: see <see cref="SeenStates"/>.</summary>
+    public ulong Hash()
+    {
+        var hash = 0x9E3779B97F4A7C15;
+        foreach (var word in Body)
+            hash = Mix(hash, (ulong)word);
+        foreach (var word in History)
+            hash = Mix(hash, (ulong)word);
+        hash ^= hash >> 29;
+        hash *= 0xBF58476D1CE4E5B9;
+        return hash ^ hash >> 32;
+    }
+
+    private static ulong Mix(ulong hash, ulong word)
+    {
+        var high = Math.BigMul(hash ^ word, 0xD6E8FEB86659FD93, out ulong low);
+        return (high ^ low) + 0x9E3779B97F4A7C15;
+    }
+}

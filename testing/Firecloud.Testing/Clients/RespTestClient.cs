@@ -1,0 +1,61 @@
+using System.Net.Sockets;
+
+namespace Firecloud.Testing;
+
+/// <summary>
+/// A connection to a node on this machine whose answers are texts to compare: +OK, -ERR …, :1, "bulk", nil, [a, b], {k: v}.
+/// </summary>
+internal sealed class RespTestClient : IAsyncDisposable
+{
+    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+
+    private readonly RespClient _client;
+
+    private RespTestClient(RespClient client) => _client = client;
+
+    public static async Task<RespTestClient> ConnectAsync(int port, int protocol = 2, Func<Stream, Task<Stream>>? wrap = null)
+    {
+        var client = new RespTestClient(await RespClient.ConnectAsync("127.0.0.1", port, wrap));
+        if (protocol == 3)
+            await client.AskAsync("HELLO", "3");
+        return client;
+    }
+
+    public Socket Socket => _client.Socket;
+
+    public Task<string> AskAsync(params string[] words) => AskAsync([.. words.Select(System.Text.Encoding.UTF8.GetBytes)]);
+
+    public async Task<string> AskAsync(byte[][] words)
+    {
+        await SendAsync(RespClient.Bytes(words));
+        return await ReadAsync() ?? throw new IOException("The server closed the connection.");
+    }
+
+    /// <summary>Several commands, then as many answers.</summary>
+    public async Task<string[]> PipelineAsync(params string[][] commands)
+    {
+        await SendAsync([.. commands.SelectMany(c => RespClient.Bytes(c))]);
+        var answers = new List<string>();
+        foreach (var _ in commands)
+            answers.Add(await ReadAsync() ?? "closed");
+        return [.. answers];
+    }
+
+    public Task SendAsync(byte[] bytes) => _client.SendAsync(bytes, CancellationToken.None);
+
+    /// <summary>The next answer as text; null when the server has closed the connection.</summary>
+    public async Task<string?> ReadAsync()
+    {
+        using var late = new CancellationTokenSource(Patience);
+        try
+        {
+            return (await _client.ReadAsync(late.Token))?.ToString();
+        }
+        catch (IOException)
+        {
+            return null;
+        }
+    }
+
+    public ValueTask DisposeAsync() => _client.DisposeAsync();
+}

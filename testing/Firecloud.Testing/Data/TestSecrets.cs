@@ -1,0 +1,20 @@
+// TestSecrets.cs - secrets of tests, each 32 random bytes as the settings demand. They, and the clients' secrets derived from
+// them, have key ids that differ.
+namespace Firecloud.Testing;
+
+internal static class TestSecrets
+{
+    public const string Old = "58he7cBFDRiOa1Jb1N1EK-A0j6H6kAEkHJ5XzGnAIVo";
+    public const string New = "kAF9aTvRq-_2TewLeu-kLwRtDmCPHZb7NqSk6mwHWEE";
+    public const string Members = "LfApaKscc0n9yIMSlDl8xDeL8JWt34O0PQkgBThC2-s";
+    public const string Clients = "0epx-dBg3PpL9pKMegWM__lLpmNoJUo4P1lIOjkdq88";
+    public const string Other = "JU9aK1eEly2johqcvj8sGladucTNmRz28aAw4hYyhA0";
+
+    /// <summary>Writes a file that its owner alone can read, as the settings demand.</summary>
+    public static async Task WriteAsync(string file, string text)
+    {
+        await File.WriteAllTextAsync(file, text);
+        if (!OperatingSystem.IsWindows())
+            File.SetUnixFileMode(file, UnixFileMode.UserRead | UnixFileMode.UserWrite);
+    }
+}
