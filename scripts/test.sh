@@ -1,161 +1,149 @@
 #!/usr/bin/env bash
-# test.sh [--fast] - builds everything in Release and runs all tests. Its last line is "N passed, N failed", with ", N skipped"
-# where any were; the exit code is 0 only if something passed and nothing failed.
-# --fast: those that start no nodes and take no minutes, by the trait Needs of their classes. They run side by side, and need no packages of the system.
+# Builds the solution in the Release configuration and runs the tests. docs/testing.md describes the test projects.
+# The last line of the output is "N passed, N failed", followed by ", N skipped" if a test was skipped.
+# The exit code is 0 only if at least one test passed and none failed.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 cd "$root"
 
-passed=0 failed=0 skipped=0 fast=
-case "${1:-}" in
+usage() {
+    cat <<'TEXT'
+usage: scripts/test.sh           check the formatting, and run Firecloud.Tests and Firecloud.IntegrationTests
+       scripts/test.sh --fast    skip Firecloud.IntegrationTests; this needs only the .NET SDK
+       scripts/test.sh --soak    run only the long soak tests of both projects
+TEXT
+}
+
+filter="Category!=Soak" integration=yes
+case "$*" in
     "") ;;
-    --fast) fast=yes ;;
-    *) fail "'$1' is not an option; there is --fast." ;;
+    --fast) integration= ;;
+    --soak) filter="Category=Soak" ;;
+    -h|--help) usage; exit 0 ;;
+    *) usage >&2; fail "'$*' is not a valid option." ;;
 esac
+
+passed=0 failed=0 skipped=0
 results="$(mktemp -d)"
 trap 'rm -rf "$results"' EXIT
+
+step() { printf -- '--- [%d:%02d] %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$*"; }
 
 finish() {
     local line="$passed passed, $failed failed"
     if ((skipped > 0)); then line+=", $skipped skipped"; fi
+    step "Finished"
     say "$line"
-    if ((failed > 0 || passed == 0)); then exit 1; fi
-    exit 0
+    exit $((failed > 0 || passed == 0))
 }
 
-# Installs Debian packages; false where it can't, with the last lines of why. RUNLEVEL=1: a package's service is not to be started.
-apt_install() {
-    if [[ "$(id -u)" != 0 ]] || ! command -v apt-get > /dev/null; then return 1; fi
-    say "Installing $* …"
-    RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -q "$@" > "$results/apt" 2>&1 && return
-    apt-get update -q > "$results/apt" 2>&1 || true
-    RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -q "$@" >> "$results/apt" 2>&1 && return
-    tail -n 3 "$results/apt"
-    return 1
+# Prints the Debian packages that the integration tests need and that are not installed.
+missing_packages() {
+    local program packages
+    while read -r program packages; do
+        PATH="$PATH:/usr/sbin:/sbin" command -v "$program" > /dev/null || say "$packages"
+    done <<'TABLE'
+python3 python3
+redis-server redis-server
+redis-cli redis-tools
+promtool prometheus
+strace strace
+chromium chromium
+gcc gcc libc6-dev
+make make
+ip iproute2
+iptables-restore iptables
+podman-compose podman podman-compose netavark aardvark-dns
+runc runc
+docker-registry docker-registry
+TABLE
+    /usr/bin/python3 -c "import redis" 2> /dev/null || say python3-redis
 }
 
-# The tests talk to a node from Python, as a client in another language would, and with redis-cli; compare with redis-server; and Prometheus checks the metrics.
-need() {
-    if command -v "$1" > /dev/null || apt_install "$2"; then return; fi
-    say "$1 is missing and could not be installed here: the tests that need it will fail."
-}
+# RUNLEVEL=1 prevents a package from starting its service.
+apt_install() { RUNLEVEL=1 DEBIAN_FRONTEND=noninteractive apt-get install -y -q "$@" < /dev/null; }
 
-# And by Python's client. (npm brings the one of Node.js when the tests need it.)
-need_python_redis() {
-    if /usr/bin/python3 -c "import redis" 2> /dev/null || apt_install python3-redis; then return; fi
-    say "Python's client of Redis is missing and could not be installed here: its test will be skipped."
-}
-
-# The operators' page is looked at in a real browser.
-need_browser() {
-    if command -v chromium > /dev/null || apt_install chromium; then return; fi
-    say "chromium is missing and could not be installed here: the tests of the operators' page will be skipped."
-}
-
-# The tests build the C library: with a C compiler, and a package of NuGet that no other project needs.
-need_native() {
-    local log="$results/restore"
-    if ! { command -v gcc && command -v make; } > /dev/null && ! apt_install gcc make libc6-dev; then
-        say "gcc or make is missing and could not be installed here: the tests of the C library will be skipped."
-    elif ! dotnet restore Firecloud.Client/Native/lib739kv.csproj -v q --nologo < /dev/null > "$log" 2>&1; then
+install_packages() {
+    local packages log="$results/apt"
+    read -r -a packages <<< "$(missing_packages | xargs)"
+    if ((${#packages[@]} == 0)); then return; fi
+    if [[ "$(id -u)" == 0 ]] && command -v apt-get > /dev/null; then
+        say "Installing ${packages[*]}."
+        { apt_install "${packages[@]}" || { apt-get update -q && apt_install "${packages[@]}"; }; } > "$log" 2>&1 && return
         tail -n 3 "$log"
-        say "The native compiler can't be had from NuGet: the tests of the C library will be skipped, unless it is there from before."
     fi
+    say "These Debian packages could not be installed, so the tests that need them will fail or be skipped: ${packages[*]}"
 }
 
-# The image is built, pushed and run.
-need_containers() {
-    { command -v podman-compose && command -v docker-registry && command -v runc; } > /dev/null && return
-    apt_install podman podman-compose netavark aardvark-dns runc docker-registry && return
-    say "podman, podman-compose, runc or docker-registry is missing and could not be installed here: the test of the image will be skipped."
+# The C library is not part of the solution, so the solution build does not download its compiler.
+restore_native_compiler() {
+    dotnet restore Firecloud.Client/Native/lib739kv.csproj -v q --nologo < /dev/null > "$results/restore" 2>&1 && return
+    tail -n 3 "$results/restore"
+    say "The Native AOT compiler could not be restored from NuGet, so the tests of the C library may be skipped."
 }
 
-# The lab puts nodes into network namespaces of their own.
-need_namespaces() {
-    PATH="$PATH:/usr/sbin:/sbin" command -v ip > /dev/null && PATH="$PATH:/usr/sbin:/sbin" command -v iptables-restore > /dev/null && return
-    apt_install iproute2 iptables && return
-    say "iproute2 or iptables is missing and could not be installed here: the tests of the lab will be skipped."
-}
-
-# A rolling upgrade needs a build of an older version.
-need_older() {
-    FIRECLOUD_OLDER="$(scripts/upgrade.sh --build 2> "$results/older")" && export FIRECLOUD_OLDER && return
-    tail -n 3 "$results/older"
-    say "The older version could not be built here: the test of a rolling upgrade will be skipped."
-}
-
-# The form of the code is CSharpier's. What it would change counts as one failure.
-check_form() {
-    local log="$results/form"
+# The formatting check counts as one test.
+check_formatting() {
+    local log="$results/format"
     if ! dotnet tool restore > "$log" 2>&1 < /dev/null; then
         tail -n 3 "$log"
-        say "CSharpier can't be had from NuGet: the form of the code is not checked."
+        say "CSharpier could not be restored from NuGet, so the formatting check is skipped."
+        skipped=$((skipped + 1))
     elif dotnet csharpier check . > "$log" 2>&1 < /dev/null; then
         passed=$((passed + 1))
     else
         head -n 20 "$log"
-        say "Some files are not in CSharpier's form; \`dotnet csharpier format .\` mends that."
+        say "Some files are not formatted. Run \`dotnet csharpier format .\` to fix them."
         failed=$((failed + 1))
     fi
 }
 
-number() { sed -n "s/.*<Counters [^>]*\b$1=\"\([0-9]*\)\".*/\1/p" "$2" | head -n 1; }
+counter() { sed -n "s/.*<Counters [^>]*\b$1=\"\([0-9]*\)\".*/\1/p" "$2" | head -n 1; }
 
-# run PROJECT NAME OPTION … - runs some tests of a project and adds up what the result file says. A run that ended without one, or badly,
-# counts as a failure.
-run() {
-    local project="$1" name="$2" code=0 total=0 executed=0 ok=0 file
-    shift 2
-    file="$results/$name.trx"
-    say "--- $name"
-    dotnet test "$project" --no-build -c Release --nologo --results-directory "$results" --logger "trx;LogFileName=$name.trx" \
-        --logger "console;verbosity=minimal" --blame-hang-timeout 10m --blame-hang-dump-type none "$@" < /dev/null || code=$?
+# Runs the tests of one project and adds its results to the totals. A run that crashes or finds no tests counts as a failure.
+run_tests() {
+    local project="$1" file="$results/$1.trx" code=0 total=0 executed=0 ok=0
+    step "$project"
+    dotnet test "$project" --no-build -c Release --nologo --filter "$filter" --results-directory "$results" \
+        --logger "trx;LogFileName=$project.trx" --logger "console;verbosity=${FIRECLOUD_TEST_VERBOSITY:-minimal}" \
+        --blame-hang-timeout 10m --blame-hang-dump-type none < /dev/null || code=$?
     if [[ -f "$file" ]]; then
-        total="$(number total "$file")" executed="$(number executed "$file")" ok="$(number passed "$file")"
+        total="$(counter total "$file")" executed="$(counter executed "$file")" ok="$(counter passed "$file")"
     fi
     passed=$((passed + ok))
     failed=$((failed + executed - ok))
     skipped=$((skipped + total - executed))
     if ((total == 0)); then
-        say "$name: no test ran."
+        say "$project: no test ran."
         failed=$((failed + 1))
     elif ((code != 0 && executed == ok)); then
-        say "$name: the tests that ran passed, but the run ended with code $code; it counts as a failure."
+        say "$project: no test failed, but the run exited with code $code. This counts as a failure."
         failed=$((failed + 1))
     fi
 }
 
-# Hundreds of processes here live for seconds. What .NET does for those that live long only makes them start later.
+# The tests start hundreds of short-lived processes, which never recover the cost of profiling and early recompilation.
 export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 # hexadecimal
 
 need_sdk
-if [[ -z "$fast" ]]; then
-    need python3 python3
-    need redis-server redis-server
-    need redis-cli redis-tools
-    need promtool prometheus
-    need strace strace
-    need_python_redis
-    need_browser
-    need_containers
-    need_native
-    need_namespaces
-    need_older
-fi
-say "Building …"
+if [[ -n "$integration" ]]; then install_packages & fi
+step "Build"
 if ! dotnet build Firecloud.sln -c Release -v q --nologo < /dev/null; then
-    say "The build failed; see above."
+    say "The build failed; see the errors above."
     failed=1
+    wait
     finish
 fi
-check_form
-# The tests' nodes start in half the time when they are compiled ahead.
-if [[ -z "$fast" ]] && (need_build); then export FIRECLOUD_DLL="$dll"; fi
+step "Formatting"
+check_formatting
+if [[ -n "$integration" ]]; then
+    step "Precompiled host"
+    restore_native_compiler
+    # A precompiled node starts in half the time.
+    if (need_build); then export FIRECLOUD_DLL="$dll"; fi
+fi
 end_compiler
-# Those that start nodes need the machine for themselves; the others run side by side.
-while read -r project; do
-    name="$(basename "$project" .csproj)"
-    run "$project" "$name.alone" --filter "Needs!=nodes${fast:+&Needs!=minutes}" -- xUnit.ParallelizeTestCollections=true
-    if [[ -z "$fast" ]]; then run "$project" "$name.nodes" --filter "Needs=nodes"; fi
-done < <(grep -l '<IsTestProject>true' ./*/*.csproj)
+run_tests Firecloud.Tests
+wait
+if [[ -n "$integration" ]]; then run_tests Firecloud.IntegrationTests; end_compiler; fi
 finish

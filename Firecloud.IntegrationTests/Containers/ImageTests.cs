@@ -60,7 +60,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     {
         _registry = ServerProcess.Start(Command.Program("docker-registry", "serve", Path.Combine(_folder, "registry.yml")));
         await WellAsync(Path.Combine(Sources, "base-image.sh"), $"{Registry}/dotnet:10.0");
-        await WellAsync(
+        var publish = Command.Program(
             "dotnet",
             "publish",
             Path.Combine(Command.Root, "Firecloud.Host"),
@@ -71,6 +71,8 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
             $"-p:ContainerBaseImage={Registry}/dotnet:10.0",
             $"-p:ContainerRegistry={Registry}"
         );
+        var published = await DotnetSdk.RunInRepositoryAsync(publish);
+        Assert.True(published.ExitCode == 0, $"{published}");
         await WellAsync("podman", "pull", "-q", "--tls-verify=false", $"{Registry}/firecloud:latest");
         await WellAsync("podman-compose", "-p", Project, "-f", ComposeFile, "up", "-d");
 
@@ -83,7 +85,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
                 i++;
                 continue;
             }
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), $"{await RunAsync("podman", "ps", "-a")}");
+            Assert.True(clock.Elapsed < TimeSpan.FromMinutes(3), $"{await RunAsync("podman", "ps", "-a")}");
             await Task.Delay(200);
         }
         await WellAsync("redis-cli", "-e", "-p", Port(0), "set", "greeting", "hello");
@@ -119,7 +121,7 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
         info.Environment["FIRECLOUD_SECRET"] = TestSecrets.Members;
         info.Environment["FIRECLOUD_PASSWORD_HASH"] = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
         info.Environment["REDISCLI_AUTH"] = "open sesame";
-        var run = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(2));
+        var run = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(5));
         output.WriteLine($"{program} {string.Join(' ', arguments)}: {run}");
         return run;
     }

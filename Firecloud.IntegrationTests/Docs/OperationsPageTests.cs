@@ -26,8 +26,8 @@ public sealed partial class OperationsPageTests(ITestOutputHelper output) : IDis
         var look = blocks[4].Split('\n');
         var status = Assert.Single(look, l => l.EndsWith(" status", StringComparison.Ordinal));
 
-        // The machines have no way to NuGet.
-        await WellAsync("bash", "-ec", blocks[0]);
+        // The solution build has already run the analyzers. Without them, this build reuses the output of scripts/test.sh.
+        Succeeded(await DotnetSdk.RunInRepositoryAsync(Command.Program("env", "RunAnalyzers=false", "bash", "-ec", blocks[0])));
         var script = Path.Combine(_folder, "script");
         await File.WriteAllTextAsync(
             script,
@@ -38,18 +38,14 @@ public sealed partial class OperationsPageTests(ITestOutputHelper output) : IDis
             {string.Join('\n', look[1..])}
             """
         );
-        var said = await WellAsync(Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "four-machines.sh"), script);
+        var machines = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "four-machines.sh");
+        var said = Succeeded(await DotnetSdk.RunAsync(Command.Program("env", "-C", Command.Root, machines, script)));
         Assert.Matches(@"10\.0\.0\.1:8808 +voting, serves +5, 3 needed", said);
         Assert.EndsWith("done\nhello\n", said, StringComparison.Ordinal);
     }
 
-    private async Task<string> WellAsync(string program, params string[] arguments)
+    private string Succeeded(Finished run)
     {
-        var info = Command.Program(program, arguments);
-        info.WorkingDirectory = Command.Root;
-        // The compiler's server would go on working beside other tests.
-        (info.Environment["UseSharedCompilation"], info.Environment["MSBUILDDISABLENODEREUSE"]) = ("false", "1");
-        var run = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(5));
         output.WriteLine($"{run}");
         Assert.True(run.ExitCode == 0, $"{run}");
         return run.Output;

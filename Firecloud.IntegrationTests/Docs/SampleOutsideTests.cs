@@ -34,9 +34,9 @@ public sealed class PackedSamples : IAsyncLifetime
         var known = (await RunAsync(Command.Root, "nuget", "locals", "global-packages", "--list")).Output.Split(": ")[1].Trim();
         foreach (var old in Directory.GetDirectories(known, "firecloud*"))
             Directory.Delete(old, recursive: true);
-        var packed = await RunAsync(
-            Command.Root,
-            ["pack", "Firecloud.sln", "--no-build", "-c", Configuration, "-o", Path.Combine(Folder, "packages"), "--nologo"]
+        var packages = Path.Combine(Folder, "packages");
+        var packed = await DotnetSdk.RunInRepositoryAsync(
+            Command.Program("dotnet", "pack", "Firecloud.sln", "--no-build", "-c", Configuration, "-o", packages, "--nologo")
         );
         Assert.True(packed.ExitCode == 0, $"{packed}");
     }
@@ -51,7 +51,7 @@ public sealed class PackedSamples : IAsyncLifetime
     public async Task<string> BuildAsync(string sample)
     {
         var folder = Path.Combine(Folder, sample);
-        var built = await RunAsync(folder, "build", "--nologo", "--disable-build-servers", "-o", "out", "-warnaserror:MSB3277");
+        var built = await RunAsync(folder, "build", "--nologo", "-o", "out", "-warnaserror:MSB3277");
         Assert.True(built.ExitCode == 0, $"{built}");
         return Path.Combine(folder, "out", $"{sample}.dll");
     }
@@ -60,16 +60,11 @@ public sealed class PackedSamples : IAsyncLifetime
     {
         var info = Command.Program("dotnet", arguments);
         info.WorkingDirectory = folder;
-        // Of the run of the tests itself.
-        foreach (
-            var name in info.Environment.Keys.Where(k => k.StartsWith("MSBUILD", StringComparison.OrdinalIgnoreCase)).ToList()
-        )
-            info.Environment.Remove(name);
         return info;
     }
 
     internal static Task<Finished> RunAsync(string folder, params string[] arguments) =>
-        Command.RunAsync(Dotnet(folder, arguments), patience: TimeSpan.FromMinutes(4));
+        DotnetSdk.RunAsync(Dotnet(folder, arguments));
 }
 
 public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSamples samples)
@@ -119,7 +114,7 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
         var published = await PackedSamples.RunAsync(
             Path.Combine(samples.Folder, "console"),
             [
-                .. (string[])["publish", "--nologo", "--disable-build-servers", "-r", RuntimeInformation.RuntimeIdentifier],
+                .. (string[])["publish", "--nologo", "-r", RuntimeInformation.RuntimeIdentifier],
                 .. (string[])["--self-contained", "-o", "trimmed", "-p:PublishTrimmed=true", "-p:DynamicCodeSupport=false"],
             ]
         );

@@ -1,11 +1,19 @@
-// LabTests.cs - a short lab: four scenarios with real processes in namespaces of their own, and that nothing is left behind.
 using Firecloud.Lab;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-public sealed class LabTests(ITestOutputHelper output)
+/// <summary>Runs four lab scenarios in half of their normal time.</summary>
+[Collection("Exclusive")]
+public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 0.5);
+
+/// <summary>Runs the same scenarios at their full length.</summary>
+[Collection("Exclusive"), Trait("Category", "Soak")]
+public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1);
+
+/// <summary>Runs node processes in separate network namespaces through fault scenarios and checks their availability.</summary>
+public abstract class LabTests(ITestOutputHelper output, double timeScale)
 {
     // Where the machine itself stands still for longer, errors and gaps say nothing about the nodes.
     private const double QuietMs = 100;
@@ -73,7 +81,7 @@ public sealed class LabTests(ITestOutputHelper output)
         output.WriteLine($"seed {seed}");
         var scenario = ScenarioFile.All().Single(s => s.Name == name);
         var result = await new ScenarioRunner("firecloud", 4, folder: null) { Patience = TimeSpan.FromSeconds(15) }.RunAsync(
-            scenario,
+            scenario.Lasting((long)(scenario.EndMs * timeScale)),
             seed,
             CancellationToken.None
         );

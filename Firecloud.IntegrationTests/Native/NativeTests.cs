@@ -1,10 +1,11 @@
 using System.Diagnostics;
+using Firecloud.IntegrationTests.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Native;
 
 /// <summary>lib739kv.so, built by make and called from C and Python, against four processes.</summary>
-public sealed class NativeTests : IDisposable
+public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedCluster>, IDisposable
 {
     private static readonly string LibraryFolder = Path.Combine(Command.Root, "Firecloud.Client", "Native");
     private static readonly Lazy<Task> Library = new(BuildLibraryAsync);
@@ -17,7 +18,7 @@ public sealed class NativeTests : IDisposable
     public async Task Every_function_does_what_its_header_says()
     {
         var program = await CompileAsync();
-        await using var cluster = await ProcessCluster.StartAsync();
+        var cluster = shared.Cluster;
         var run = await Command.RunAsync(Command.Program(program, ["calls", "calls", .. cluster.Addresses]));
         Assert.True(run is { ExitCode: 0, Output: "fine\n" }, $"{run}");
 
@@ -48,7 +49,7 @@ public sealed class NativeTests : IDisposable
     public async Task Eight_threads_put_at_most_once()
     {
         var program = await CompileAsync();
-        await using var cluster = await ProcessCluster.StartAsync();
+        var cluster = shared.Cluster;
         var run = await Command.RunAsync(Command.Program(program, ["threads", "whole", .. cluster.Addresses]), "go on\n");
         Assert.True(run.ExitCode == 0 && run.Output.EndsWith("fine\n", StringComparison.Ordinal), $"{run}");
     }
@@ -85,7 +86,7 @@ public sealed class NativeTests : IDisposable
         var example = document.Split("```python\n")[1].Split("```")[0];
         var shown = example.Split('\n').SelectMany(l => l.Split("  # prints ").Skip(1)).Select(l => l + "\n");
         await Library.Value;
-        await using var cluster = await ProcessCluster.StartAsync();
+        var cluster = shared.Cluster;
         for (var i = 0; i < 4; i++)
         {
             Assert.Contains($"127.0.0.1:{8808 + i}", example, StringComparison.Ordinal);
@@ -114,12 +115,7 @@ public sealed class NativeTests : IDisposable
 
     private static async Task BuildLibraryAsync()
     {
-        var info = Command.Program("make", "-C", LibraryFolder);
-        foreach (
-            var name in info.Environment.Keys.Where(k => k.StartsWith("MSBUILD", StringComparison.OrdinalIgnoreCase)).ToList()
-        )
-            info.Environment.Remove(name);
-        var made = await Command.RunAsync(info, patience: TimeSpan.FromMinutes(8));
+        var made = await DotnetSdk.RunAsync(Command.Program("make", "-C", LibraryFolder));
         Assert.True(made.ExitCode == 0 && File.Exists(Path.Combine(LibraryFolder, "lib739kv.so")), $"{made}");
     }
 

@@ -3,14 +3,21 @@
 using Firecloud.Simulator.Simulation;
 using Firecloud.Protocol;
 using Xunit;
+using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Simulator;
 
 [Trait("Needs", "minutes")]
-public sealed class TrapTests
+public sealed class TrapTests(ITestOutputHelper output)
 {
     // Several times what was needed when this was written: a change elsewhere moves the number.
     private const ulong MostSchedules = 6000;
+
+    // The search for a rarely detected mutant starts at a seed that has detected it before. If a protocol change invalidates
+    // the seed, the search only takes longer, and the test output shows the new seed.
+    private static readonly Dictionary<string, ulong> FirstSeeds = new()
+    {
+    };
 
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
 
@@ -29,10 +36,13 @@ public sealed class TrapTests
     public void Random_schedules_find_the_trap(string name)
     {
         var trap = Trap.Named(name);
-        for (var seed = 0ul; seed < MostSchedules; seed++)
+        for (var i = 0ul; i < MostSchedules; i++)
         {
-            if (trap.RunFocused(seed).ShowsTrap)
-                return;
+            var seed = (FirstSeeds.GetValueOrDefault(name) + i) % MostSchedules;
+            if (!trap.RunFocused(seed).ShowsTrap)
+                continue;
+            output.WriteLine($"Seed {seed} detects {name}.");
+            return;
         }
         Assert.Fail($"The trap {name} was not noticed within {MostSchedules} schedules.");
     }

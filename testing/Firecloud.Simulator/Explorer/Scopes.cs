@@ -52,8 +52,8 @@ internal sealed record NamedScope(string Name, string Flags)
             ["newestcounted"] = "--calls p@0,d@0:1,g@1:2 --forgets 1 --rounds 1 --refreshes 0 --with drop",
             ["heardabove"] = "--calls p@0,p@1,x@0,g@0:1 --rounds 1 --with hear",
             ["keepballot"] = "--votes 1,0 --changes +1,-0 --calls p@0,r,g@1:1 --rounds 1",
-            ["oldchunk"] = "--changes 2=3 --calls p@0,g@1:1 --rounds 1",
-            ["readdold"] = "--changes 2=3,2=2 --calls p@0,d@0:1,g@1:2 --rounds 1 --refreshes 0 --with drop",
+            ["oldchunk"] = "--changes 2=3 --calls p@0,g@0:1 --coordinators 1 --rounds 1",
+            ["readdold"] = "--changes 2=3,2=2 --calls p@0,d@0:1,g@0:2 --coordinators 1 --rounds 1 --refreshes 0 --with drop",
             ["jump"] = "--votes 1,0 --changes +1,-0 --calls p@0,g@1:1 --rounds 1",
             ["lookupnopromise"] = "--calls x@0,x@1 --rounds 1",
             ["noboot"] = "--calls p@0,p@0,g@1 --restarts 1 --rounds 1",
@@ -75,7 +75,7 @@ internal sealed record NamedScope(string Name, string Flags)
             ["dropquorum"] = "--calls p@0,d@0:1,g@1:2 --rounds 1 --refreshes 0 --with drop,hear",
             ["nodropped"] = "--calls p@0,d@0:1,g@0:2 --rounds 1 --refreshes 0 --with drop",
             ["exchangefree"] = "--calls p@0,d@0:1,g@0:2 --rounds 1 --refreshes 0 --with drop,hear",
-            ["noforgotten"] = "--calls x@0,e@0!,g@0:2 --attempts 2 --rounds 1 --refreshes 0 --with drop",
+            ["noforgotten"] = "--calls x@0,e@0!,g@0:2 --coordinators 1 --attempts 2 --rounds 1 --refreshes 0 --with drop",
             ["rewriteold"] = "--calls p@0,x@0,g@0:2 --coordinators 1 --rounds 1 --refreshes 0 --with drop,other",
         };
 

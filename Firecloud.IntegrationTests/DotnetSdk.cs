@@ -1,0 +1,38 @@
+using System.Diagnostics;
+
+namespace Firecloud.IntegrationTests;
+
+/// <summary>Runs commands that invoke the .NET SDK from within a test.</summary>
+internal static class DotnetSdk
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(8);
+
+    // Concurrent builds of the repository would overwrite each other's files in obj/.
+    private static readonly SemaphoreSlim RepositoryLock = new(1);
+
+    /// <summary>Runs a command that builds projects outside the solution.</summary>
+    public static Task<Finished> RunAsync(ProcessStartInfo info)
+    {
+        // The MSBuild variables belong to the "dotnet test" command that started this process.
+        var inherited = info.Environment.Keys.Where(name => name.StartsWith("MSBUILD", StringComparison.OrdinalIgnoreCase));
+        foreach (var name in inherited.ToList())
+            info.Environment.Remove(name);
+        info.Environment["MSBUILDDISABLENODEREUSE"] = "1";
+        return Command.RunAsync(info, patience: Timeout);
+    }
+
+    /// <summary>Runs a command that builds, packs or publishes projects of the solution. Such commands run one at a time.</summary>
+    public static async Task<Finished> RunInRepositoryAsync(ProcessStartInfo info)
+    {
+        info.WorkingDirectory = Command.Root;
+        await RepositoryLock.WaitAsync();
+        try
+        {
+            return await RunAsync(info);
+        }
+        finally
+        {
+            RepositoryLock.Release();
+        }
+    }
+}
