@@ -6,6 +6,7 @@ using Firecloud.Client.Backup;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -22,6 +23,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private readonly TaskCompletionSource _connected;
     private readonly Action<Membership> _publish;
     private readonly GatewayLimits _limits;
+    private readonly TimeProvider _time = Context.System.Time();
     private readonly ulong _client = RandomId.Draw();
     private readonly List<(PendingRequest Request, long DeadlineMs)> _waiting = [];
     private readonly Dictionary<Address, int> _byAddress = [];
@@ -55,7 +57,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private static long NowMs => Environment.TickCount64;
+    private long NowMs => _time.MonotonicMs();
 
     private uint Serving => _links.Reachable & _voting;
 

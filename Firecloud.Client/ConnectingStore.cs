@@ -3,6 +3,7 @@
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -13,6 +14,7 @@ internal sealed class ConnectingStore : IStore
 
     private readonly IReadOnlyList<Member> _nodes;
     private readonly FirecloudClientOptions _options;
+    private readonly TimeProvider _time;
     private readonly Config _config;
     private readonly Lock _gate = new();
     private readonly List<(PendingRequest Request, long DeadlineMs)> _waiting = [];
@@ -24,9 +26,9 @@ internal sealed class ConnectingStore : IStore
     private int _isClosed;
 
     /// <exception cref="FirecloudException">The secret can't be used.</exception>
-    public ConnectingStore(IReadOnlyList<Member> nodes, FirecloudClientOptions options)
+    public ConnectingStore(IReadOnlyList<Member> nodes, FirecloudClientOptions options, TimeProvider time)
     {
-        (_nodes, _options, _config) = (nodes, options, ClientSystem.ConfigOf(options));
+        (_nodes, _options, _time, _config) = (nodes, options, time, ClientSystem.ConfigOf(options));
         Started = FindSystemAsync();
         _starting = Task.Run(StartAsync);
     }
@@ -103,7 +105,7 @@ internal sealed class ConnectingStore : IStore
             if (_store.Task.IsFaulted)
                 request.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{_last!.Message} Nothing was written."));
             else if (_waiting.Count < MaxWaiting)
-                _waiting.Add((request, Environment.TickCount64 + request.TimeoutMs));
+                _waiting.Add((request, _time.MonotonicMs() + request.TimeoutMs));
             else
                 request.Complete(OperationResult.Refused(RefusalReason.Busy, $"{MaxWaiting} requests wait for the first node."));
             return null;
@@ -161,7 +163,7 @@ internal sealed class ConnectingStore : IStore
 
     private void RefuseLate()
     {
-        var now = Environment.TickCount64;
+        var now = _time.MonotonicMs();
         lock (_gate)
         {
             foreach (var (request, _) in _waiting.Where(w => w.DeadlineMs <= now))

@@ -3,6 +3,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -40,7 +41,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     /// <summary>Questions and orders to single nodes.</summary>
     internal NodeCalls Nodes { get; }
 
-    /// <summary>The monotonic clock that locks use. Tests replace it.</summary>
+    /// <summary>The clock that locks, watches, backups and the cache use. Tests replace it.</summary>
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 
     internal SharedWatches Watches => LazyInitializer.EnsureInitialized(ref field, () => new SharedWatches(Nodes));
@@ -55,7 +56,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
     {
         options ??= new FirecloudClientOptions();
-        return new FirecloudClient(new ConnectingStore(ClientSystem.Addresses(nodes), options), options);
+        return new FirecloudClient(new ConnectingStore(ClientSystem.Addresses(nodes), options, TimeProvider.System), options);
     }
 
     /// <summary>Whether a client can be created so.</summary>
@@ -127,6 +128,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
                 ? new FirecloudClient(new RemoteStore(system, ClientSystem.Addresses(nodes), options), options)
                 : Create(nodes, options);
         }
+        client.Time = system.Time();
         _ = system.WhenTerminated.ContinueWith(_ => client.EndAsync(), TaskScheduler.Default);
         return client;
     }

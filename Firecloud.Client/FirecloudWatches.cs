@@ -2,6 +2,7 @@ using System.Runtime.CompilerServices;
 using System.Text;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
@@ -142,7 +143,7 @@ public static class FirecloudWatches
         {
             var answer = await RequestAsync<WatchAnswer>(nodes, monitor, reader.Question, cancellationToken)
                 .ConfigureAwait(false);
-            var (news, toRead) = reader.Take(answer, NowMs);
+            var (news, toRead) = reader.Take(answer, client.Time.MonotonicMs());
             var isHeartbeat = answer is { Begins: false, States.Count: 0 };
             var token = isHeartbeat || answer.Token is null ? null : WatchTokens.Print(answer.Token);
             if (reader.MustList(answer))
@@ -162,14 +163,14 @@ public static class FirecloudWatches
                                 Token = GapToken,
                             };
                     }
-                    reader.OnListed(NowMs);
+                    reader.OnListed(client.Time.MonotonicMs());
                 }
                 yield return new WatchEvent(WatchEventKind.Current, default, null) { Token = token };
             }
             var events = news.Select(EventOf).ToList();
             await foreach (var (key, result) in ReadAsync(client, monitor, toRead, cancellationToken).ConfigureAwait(false))
             {
-                reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, NowMs);
+                reader.OnRead(key, result.Value is null ? result.Chosen : result.Version, client.Time.MonotonicMs());
                 events.Add(EventOf(key, result));
             }
             for (var i = 0; i < events.Count; i++)
@@ -181,8 +182,6 @@ public static class FirecloudWatches
 
     private static Task<T> RequestAsync<T>(AnyNode nodes, StallMonitor monitor, object request, CancellationToken stop) =>
         monitor.WaitAsync(nodes.AskAsync<T>(request, TimeSpan.MaxValue, stop), () => nodes.LastError);
-
-    private static long NowMs => Environment.TickCount64;
 
     private static WatchEvent EventOf(WatchedState state) =>
         EventOf(

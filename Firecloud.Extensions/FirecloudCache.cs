@@ -37,7 +37,7 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         CancellationToken token = default
     )
     {
-        var now = DateTimeOffset.UtcNow;
+        var now = client.Time.GetUtcNow();
         var end = options.AbsoluteExpirationRelativeToNow is { } life ? now + life : options.AbsoluteExpiration;
         if (end <= now)
             throw new ArgumentOutOfRangeException(nameof(options), end, "The entry would have expired already.");
@@ -107,6 +107,6 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         return null;
     }
 
-    private static bool IsOver(ReadOnlySpan<byte> end) =>
-        BinaryPrimitives.ReadInt64LittleEndian(end) <= DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+    private bool IsOver(ReadOnlySpan<byte> end) =>
+        BinaryPrimitives.ReadInt64LittleEndian(end) <= client.Time.GetUtcNow().ToUnixTimeMilliseconds();
 }

@@ -39,6 +39,11 @@ public partial class FolderRulesTests
             "Firecloud.Protocol/",
             "nothing: one thread drives a state machine"
         ),
+        (
+            @"Environment\.TickCount|\bDateTime(Offset)?\.(UtcNow|Now|Today)\b",
+            "Firecloud.(?!Transport/Timing/Clocks.cs)(Transport|Actors|Client|Extensions|Akka.Hosting|Host)/",
+            "the TimeProvider of the node, client or server, so that tests can run on virtual time"
+        ),
         (@"using (Akka|System\.Net)", "Firecloud.Actors/Storage/", "plain types; the replica's actor drives the store"),
         // The transport has threads of its own, which may wait.
         (@"Thread\.Sleep", "Firecloud.(Actors|Client|Host)/", "a timer of the actor, or await Task.Delay"),

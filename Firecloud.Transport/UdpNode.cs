@@ -139,7 +139,7 @@ internal sealed class UdpNode
             members.Self,
             members.Count,
             Settings.Routes,
-            (ulong)DateTime.UtcNow.Ticks,
+            (ulong)TimeProvider.System.GetUtcNow().Ticks,
             new Random(unchecked((int)Boot)),
             MonotonicClock.NowUs
         );

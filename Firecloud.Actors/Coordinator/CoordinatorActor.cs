@@ -6,6 +6,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Coordinator;
 
@@ -22,7 +23,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     private readonly Protocol.Coordinator _coordinator;
     private readonly ClientTurns _clients = new(mostAtOnce: 64 << 10, mostWaiting: 32 << 20);
-    private readonly EarlyRequests _early = new(NowMs);
+    private readonly EarlyRequests _early;
     private readonly RequestTraces _traces = new();
     private readonly OperationMeter _meter = new();
     private readonly WaitingReplies _replies;
@@ -37,6 +38,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     public CoordinatorActor(NodeContext node)
     {
         _node = node;
+        _early = new EarlyRequests(NowMs);
         _replies = new WaitingReplies(FrameWays.Of(Context.System).HasRoom, (gateway, batch) =>
         {
             _traces.End(batch);
@@ -61,9 +63,9 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private static long NowMs => Environment.TickCount64;
+    private long NowMs => _node.Time.MonotonicMs();
 
-    private static long WallMs => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+    private long WallMs => _node.Time.UnixMs();
 
     protected override void PreStart()
     {

@@ -98,7 +98,8 @@ internal sealed class RequestTraces
     {
         if (_underWay.Count == 0 && _asked.Count == 0)
             return;
-        var before = DateTime.UtcNow - Patience;
+        // Activities take their start time from the system clock.
+        var before = TimeProvider.System.GetUtcNow().UtcDateTime - Patience;
         foreach (var (id, _) in _underWay.Where(r => r.Value.Activity.StartTimeUtc < before).ToArray())
             End(Remove(id));
         foreach (var (id, activity) in _asked.Where(a => a.Value.StartTimeUtc < before).ToArray())

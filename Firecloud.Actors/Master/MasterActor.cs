@@ -7,6 +7,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 using Cluster = Akka.Cluster.Cluster;
 
 namespace Firecloud.Actors.Master;
@@ -33,13 +34,13 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         IsUnknown = true,
     };
 
-    private readonly long _startedMs = Environment.TickCount64;
+    private readonly long _startedMs;
     private NodeContext _node;
     private MemberChanges _changes = null!;
     private Pace _pace = null!;
     private LinksChanged? _links;
 
-    public MasterActor(NodeContext node) => _node = node;
+    public MasterActor(NodeContext node) => (_node, _startedMs) = (node, node.Time.MonotonicMs());
 
     public ITimerScheduler Timers { get; set; } = null!;
 
@@ -231,8 +232,8 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
             MaxKeyBytes = _node.Settings.Limits.Key,
             MaxValueBytes = _node.Settings.Limits.Value,
             MemoryBytes = Environment.WorkingSet,
-            ClockMs = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds(),
-            UptimeMs = Environment.TickCount64 - _startedMs,
+            ClockMs = _node.Time.UnixMs(),
+            UptimeMs = _node.Time.MonotonicMs() - _startedMs,
             AkkaCluster = _node.Settings.JoinsCluster ? AkkaMembers() : [],
         };
     }

@@ -6,6 +6,7 @@ using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Logs;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Master;
 
@@ -22,7 +23,7 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
     // What was decided a moment ago the own replica has not adopted yet.
     private ConfigurationRecord Newest => _driver.News ?? _node.Record;
 
-    private static long NowMs => Environment.TickCount64;
+    private long NowMs => _node.Time.MonotonicMs();
 
     /// <summary>Something is still to be done, by some node.</summary>
     public bool IsUnderWay => Newest.IsUnderWay;

@@ -7,6 +7,7 @@ using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
@@ -25,7 +26,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             store.Dispose();
             throw new StoreRefusedException(error);
         }
-        _context = new NodeContext(settings, store.Configuration, boot, Logging.GetLogger(system, typeof(FirecloudNode)));
+        var log = Logging.GetLogger(system, typeof(FirecloudNode));
+        _context = new NodeContext(settings, store.Configuration, boot, log, system.Time());
         var (context, openAgain) = (_context, (Func<IOpenStore>)(() => OpenStore(settings, boot)));
         var adopted = (Action<NodeContext>)(next => _context = next);
         _actor = system.ActorOf(Props.Create(() => new NodeActor(context, store, openAgain, adopted)), ActorNames.Node);

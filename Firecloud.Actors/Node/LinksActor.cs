@@ -8,6 +8,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
@@ -41,7 +42,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private static long NowMs => Environment.TickCount64;
+    private long NowMs => _node.Time.MonotonicMs();
 
     protected override void PreStart()
     {

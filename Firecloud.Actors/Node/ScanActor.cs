@@ -6,6 +6,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
@@ -66,7 +67,7 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
         _waiting.Enqueue((Sender, question));
         if (_waiting.Count == 1)
             Ask();
-        else if (Environment.TickCount64 - _askedMs > PatienceMs)
+        else if (_node.Time.MonotonicMs() - _askedMs > PatienceMs)
             Answer(new AdminReply(false, $"The store of {_node.Name(_node.Self)} does not answer; see its status."));
     }
 
@@ -80,7 +81,7 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
     {
         if (!_waiting.TryPeek(out var next))
             return;
-        _askedMs = Environment.TickCount64;
+        _askedMs = _node.Time.MonotonicMs();
         replica.Tell(next.Question with { Nonce = ++_ticket }, Self);
     }
 }

@@ -13,6 +13,7 @@ using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Lanes;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
 
@@ -63,7 +64,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private static long NowMs => Environment.TickCount64;
+    private long NowMs => _node.Time.MonotonicMs();
 
     protected override void PreStart()
     {
@@ -245,7 +246,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var now = NowMs;
         if (now - _lookedAtDiskMs >= LookAtDiskMs)
             LookAtDisk();
-        _replica.OnTick(now, DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        _replica.OnTick(now, _node.Time.UnixMs());
         if (_replica.Votes)
             Report(_replica.CatchUp);
         // Everything else that waits for a tick has a pause of its own that is longer than that of an idle one.

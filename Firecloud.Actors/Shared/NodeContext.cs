@@ -5,6 +5,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Shared;
 
@@ -28,7 +29,8 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
 
 /// <summary>What is one for all actors of a node, whatever epoch each of them is in. Any thread.</summary>
 /// <param name="log">Where it is said that a message could not be read.</param>
-internal sealed class NodeWide(ILoggingAdapter log)
+/// <param name="time">The clock of the node.</param>
+internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
 {
     private const long SaidEveryMs = 60_000;
 
@@ -42,6 +44,8 @@ internal sealed class NodeWide(ILoggingAdapter log)
 
     public NodeCounters Counters { get; } = new();
 
+    public TimeProvider Time => time;
+
     /// <summary>Finds the actors of a configuration's members, by place. Set once, when the node's own are there.</summary>
     public Func<Configuration, IReadOnlyList<Peer>> PeersOf { get; set; } = _ => [];
 
@@ -50,7 +54,7 @@ internal sealed class NodeWide(ILoggingAdapter log)
 
     public void SayUnreadable(string why)
     {
-        var (now, before) = (Environment.TickCount64, Volatile.Read(ref _saidAt));
+        var (now, before) = (time.MonotonicMs(), Volatile.Read(ref _saidAt));
         if (now - before < SaidEveryMs || Interlocked.CompareExchange(ref _saidAt, now, before) != before)
             return;
         log.Warning(
@@ -72,8 +76,9 @@ internal sealed class NodeContext
     /// <param name="record">What the cluster has decided of its members last; null where that is not known yet.</param>
     /// <param name="boot">See <see cref="Boot"/>.</param>
     /// <param name="log">Any thread writes to it.</param>
-    public NodeContext(NodeSettings settings, ConfigurationRecord? record, ulong boot, ILoggingAdapter log)
-        : this(settings, record ?? new ConfigurationRecord(settings.Configuration), boot, new NodeWide(log)) { }
+    /// <param name="time">See <see cref="Time"/>.</param>
+    public NodeContext(NodeSettings settings, ConfigurationRecord? record, ulong boot, ILoggingAdapter log, TimeProvider time)
+        : this(settings, record ?? new ConfigurationRecord(settings.Configuration), boot, new NodeWide(log, time)) { }
 
     private NodeContext(NodeSettings settings, ConfigurationRecord record, ulong boot, NodeWide wide)
     {
@@ -105,6 +110,9 @@ internal sealed class NodeContext
     public ulong Boot { get; }
 
     public NodeCounters Counters => _wide.Counters;
+
+    /// <summary>The clock of the node. The same clock drives the timers of the actors.</summary>
+    public TimeProvider Time => _wide.Time;
 
     /// <summary>By place; the own entry holds local references.</summary>
     public IReadOnlyList<Peer> Peers { get; private set; }

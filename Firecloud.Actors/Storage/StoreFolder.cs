@@ -45,7 +45,8 @@ internal static partial class StoreFolder
     public static string SetAside(string folder, string reason)
     {
         folder = Path.TrimEndingDirectorySeparator(Path.GetFullPath(folder));
-        var stem = $"{folder}{AsideSuffix}{DateTime.UtcNow.ToString("yyyyMMdd-HHmmss", CultureInfo.InvariantCulture)}";
+        var now = TimeProvider.System.GetUtcNow();
+        var stem = $"{folder}{AsideSuffix}{now.ToString("yyyyMMdd-HHmmss", CultureInfo.InvariantCulture)}";
         var name = stem;
         for (var i = 2; Path.Exists(name); i++)
             name = $"{stem}-{i}";

@@ -3,6 +3,7 @@ using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Watch;
 
@@ -26,7 +27,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
 
     public ITimerScheduler Timers { get; set; } = null!;
 
-    private static long NowMs => Environment.TickCount64;
+    private long NowMs => _node.Time.MonotonicMs();
 
     protected override void OnReceive(object message)
     {

@@ -1,4 +1,6 @@
 // FirecloudBackup.cs - backup and restore of a running cluster. What they guarantee and why: docs/runbook.md, Backup and restore.
+using Firecloud.Transport.Timing;
+
 namespace Firecloud.Client.Backup;
 
 /// <summary>Saves all keys of a running cluster to a file, and puts them into another one.</summary>
@@ -28,7 +30,7 @@ public static class FirecloudBackup
     {
         using var writer = new BackupWriter(target);
         var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-        var begun = Now();
+        var begun = Now(client);
         var scan = new ScanReader(client, cluster, withValues: true);
         var report = new Pace(progress);
         var hasBegun = false;
@@ -41,7 +43,7 @@ public static class FirecloudBackup
         }
         if (!hasBegun)
             Begin();
-        var summary = writer.Complete(Now(), scan.Highest);
+        var summary = writer.Complete(Now(client), scan.Highest);
         report.End("backup", writer.Records, writer.Bytes);
         return summary;
 
@@ -167,8 +169,7 @@ public static class FirecloudBackup
     }
 
     // As the file has it.
-    private static DateTimeOffset Now() =>
-        DateTimeOffset.FromUnixTimeMilliseconds(DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+    private static DateTimeOffset Now(FirecloudClient client) => DateTimeOffset.FromUnixTimeMilliseconds(client.Time.UnixMs());
 
     private static void Check(BackupSummary summary, ClusterView cluster)
     {

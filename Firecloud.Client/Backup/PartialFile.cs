@@ -82,7 +82,8 @@ internal sealed class PartialFile : IDisposable
     {
         foreach (var path in Directory.GetFiles(folder, Pattern))
         {
-            if (DateTime.UtcNow - File.GetLastWriteTimeUtc(path) < Abandoned)
+            // The file system takes modification times from the system clock.
+            if (TimeProvider.System.GetUtcNow().UtcDateTime - File.GetLastWriteTimeUtc(path) < Abandoned)
                 continue;
             try
             {

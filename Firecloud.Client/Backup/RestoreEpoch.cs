@@ -17,7 +17,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
     private static readonly TimeSpan AdoptionTimeout = TimeSpan.FromSeconds(30);
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(50);
 
-    private readonly DateTimeOffset _startedAt = DateTimeOffset.UtcNow;
+    private readonly DateTimeOffset _startedAt = client.Time.GetUtcNow();
     private long _reached;
     private bool _mayHaveChanged;
 
@@ -53,8 +53,8 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
 
         // The target epoch is derived from the start time in whole seconds. Wait until that second has passed, so that the next
         // restore of the same data starts in a later second and therefore computes a higher epoch.
-        while (DateTimeOffset.UtcNow.ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
-            await Task.Delay(RetryDelay, cancellationToken).ConfigureAwait(false);
+        while (client.Time.GetUtcNow().ToUnixTimeSeconds() == _startedAt.ToUnixTimeSeconds())
+            await Task.Delay(RetryDelay, client.Time, cancellationToken).ConfigureAwait(false);
         _reached = target;
     }
 

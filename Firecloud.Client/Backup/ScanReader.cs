@@ -7,6 +7,7 @@ using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Backup;
 
@@ -100,7 +101,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     {
         var records = new List<BackupRecord>(keys.Count);
         var without = 0;
-        var nowMs = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+        var nowMs = client.Time.UnixMs();
         foreach (var key in keys)
         {
             // Firecloud's own keys belong to the cluster, not to its data.

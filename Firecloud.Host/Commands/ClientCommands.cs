@@ -177,7 +177,11 @@ internal static class ClientCommands
         command.SetAction(
             (parsed, stop) =>
                 RunAsync(parsed, async (client, time) =>
-                    Printer.TimeLeft(await client.GetAsync(KeyAndValue.Of(parsed, key), time, stop), parsed.GetValue(Json))
+                    Printer.TimeLeft(
+                        await client.GetAsync(KeyAndValue.Of(parsed, key), time, stop),
+                        parsed.GetValue(Json),
+                        client.Time
+                    )
                 )
         );
         return command;

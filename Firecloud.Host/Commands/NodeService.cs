@@ -6,6 +6,7 @@ using Firecloud.Host.Kv739;
 using Firecloud.Host.Resp;
 using Firecloud.Host.Web;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 using Microsoft.Extensions.Hosting;
 using Microsoft.Extensions.Logging;
 
@@ -31,7 +32,7 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
         _system = AkkaOverUdp.CreateSystem("firecloud", config);
         Node = FirecloudNode.Start(_system);
         _ = _system.WhenTerminated.ContinueWith(_ => host.StopApplication(), TaskScheduler.Default);
-        var (web, resp) = await OpenAsync(_system, Node, new RespUsers(settings.Resp.Users));
+        var (web, resp) = await OpenAsync(_system, Node, new RespUsers(settings.Resp.Users, _system.Time()));
         if (_system.WhenTerminated.IsCompleted)
             return;
         SayHello(resp, web);

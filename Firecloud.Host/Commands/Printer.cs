@@ -47,13 +47,13 @@ internal static class Printer
             return ExitCodes.Done;
         });
 
-    public static int TimeLeft(Answer<Entry?> answer, bool json) => Print(answer, json, entry =>
+    public static int TimeLeft(Answer<Entry?> answer, bool json, TimeProvider clock) => Print(answer, json, entry =>
         {
             if (entry is null)
                 return Answered(json, ExitCodes.No, "absent");
             if (entry.ExpiresAt is not { } time)
                 return Answered(json, ExitCodes.Done, "never", ("seconds", null));
-            var seconds = Math.Round((time - DateTimeOffset.UtcNow).TotalSeconds, 3);
+            var seconds = Math.Round((time - clock.GetUtcNow()).TotalSeconds, 3);
             return Answered(json, ExitCodes.Done, seconds.ToString(CultureInfo.InvariantCulture), ("seconds", seconds));
         });
 

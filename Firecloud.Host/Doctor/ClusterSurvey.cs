@@ -2,6 +2,7 @@ using System.Text.Json;
 using Firecloud.Client;
 using Firecloud.Protocol;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Doctor;
 
@@ -80,17 +81,15 @@ internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyLis
 
     private static async Task<Examined> ExamineAsync(FirecloudClient client, string node, TimeSpan timeout)
     {
-        var sentMs = NowMs();
+        var sentMs = client.Time.UnixMs();
         try
         {
             var status = HostPort.WhyNone(node, out _, out _) is null ? await client.StatusAsync(node, timeout) : null;
-            return new Examined(node, status, sentMs, NowMs());
+            return new Examined(node, status, sentMs, client.Time.UnixMs());
         }
         catch (Exception e) when (e is FirecloudException or JsonException)
         {
-            return new Examined(node, null, sentMs, NowMs());
+            return new Examined(node, null, sentMs, client.Time.UnixMs());
         }
     }
-
-    private static long NowMs() => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
 }

@@ -1,5 +1,6 @@
 using System.Collections.Concurrent;
 using System.ComponentModel;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Jobs;
 
@@ -102,7 +103,7 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
             if (_exitCode is { } code && HasEnded())
                 return new JobResult(code, revoked, left, killed && !revoked, _endedBySigint && _hadTerminal && !forwarded);
 
-            var now = Environment.TickCount64;
+            var now = TimeProvider.System.MonotonicMs(); // Child processes run in real time.
             while (_signals.TryDequeue(out var signal))
             {
                 forwarded = true;

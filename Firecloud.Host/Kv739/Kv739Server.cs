@@ -13,6 +13,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Kv739;
 
@@ -34,14 +35,15 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     private readonly ActorSystem _system;
     private readonly FirecloudNode _node;
+    private readonly TimeProvider _time;
     private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _underWay = new();
     private readonly ConcurrentQueue<long> _claims = new(); // when each was written; they expire by themselves
-    private readonly Timer _sweeper;
+    private readonly ITimer _sweeper;
 
     private Kv739Server(ActorSystem system, FirecloudNode node)
     {
-        (_system, _node) = (system, node);
-        _sweeper = new Timer(_ => ForgetOld(), null, Sweep, Sweep);
+        (_system, _node, _time) = (system, node, system.Time());
+        _sweeper = _time.CreateTimer(_ => ForgetOld(), null, Sweep, Sweep);
     }
 
     public static async Task<Kv739Server> StartAsync(ActorSystem system, FirecloudNode node)
@@ -104,7 +106,7 @@ internal sealed class Kv739Server : IAsyncDisposable
             return claimed;
         if (claimed.Outcome == Outcome.Applied)
         {
-            _claims.Enqueue(Environment.TickCount64);
+            _claims.Enqueue(_time.MonotonicMs());
         }
         else if (!claimed.ValueKnown || !EntryVersion.TryParse(Encoding.ASCII.GetString(claimed.Value ?? []), out floor))
         {
@@ -123,7 +125,7 @@ internal sealed class Kv739Server : IAsyncDisposable
 
     private void ForgetOld()
     {
-        while (_claims.TryPeek(out var oldest) && oldest <= Environment.TickCount64 - KeptMs)
+        while (_claims.TryPeek(out var oldest) && oldest <= _time.MonotonicMs() - KeptMs)
             _claims.TryDequeue(out _);
     }
 }

@@ -3,6 +3,7 @@ using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Web;
 
@@ -49,7 +50,7 @@ internal sealed class ClusterWatch : IAsyncDisposable
         await _turn.WaitAsync(_stopping.Token);
         try
         {
-            if (Environment.TickCount64 - _answeredMs < FreshMs)
+            if (_client.Time.MonotonicMs() - _answeredMs < FreshMs)
                 return _answer;
             var members = _node.Configuration.Members.Where(m => m != Protocol.Member.Nobody).Select(m => $"{m}").ToArray();
             var statuses = await Task.WhenAll(members.Select(AskAsync));
@@ -57,7 +58,7 @@ internal sealed class ClusterWatch : IAsyncDisposable
                 Note(members[i], statuses[i]);
             foreach (var gone in _last.Keys.Except(members).ToArray())
                 _last.Remove(gone);
-            (_answer, _answeredMs) = (Json.Bytes(json => Write(json, members, statuses)), Environment.TickCount64);
+            (_answer, _answeredMs) = (Json.Bytes(json => Write(json, members, statuses)), _client.Time.MonotonicMs());
             return _answer;
         }
         finally
@@ -80,11 +81,11 @@ internal sealed class ClusterWatch : IAsyncDisposable
         {
             while (true)
             {
-                await Task.Delay(OwnInterval, Stopping);
+                await Task.Delay(OwnInterval, _client.Time, Stopping);
                 await _turn.WaitAsync(Stopping);
                 try
                 {
-                    if (Environment.TickCount64 - _answeredMs > FreshMs)
+                    if (_client.Time.MonotonicMs() - _answeredMs > FreshMs)
                         Note($"{_node.Address}", await AskAsync($"{_node.Address}"));
                 }
                 finally
@@ -115,7 +116,7 @@ internal sealed class ClusterWatch : IAsyncDisposable
     {
         if (_last.TryGetValue(node, out var before))
         {
-            var now = DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
+            var now = _client.Time.UnixMs();
             foreach (var (text, isBad) in StatusChanges.Between(before, status))
                 _events.AddFirst(new ClusterEvent(now, node, text, isBad));
             while (_events.Count > MostEvents)
@@ -127,7 +128,7 @@ internal sealed class ClusterWatch : IAsyncDisposable
     private void Write(Utf8JsonWriter json, string[] members, NodeStatus?[] statuses)
     {
         json.WriteNumber("node", _node.Settings.Self);
-        json.WriteNumber("timeMs", DateTimeOffset.UtcNow.ToUnixTimeMilliseconds());
+        json.WriteNumber("timeMs", _client.Time.UnixMs());
         json.WriteStartArray("nodes");
         for (var i = 0; i < members.Length; i++)
         {

@@ -1,6 +1,7 @@
 using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 
@@ -20,7 +21,7 @@ internal static class HealthPaths
     private const int FreshMs = 500;
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(2);
 
-    public static void Map(WebApplication web, FirecloudNode node)
+    public static void Map(WebApplication web, FirecloudNode node, TimeProvider time)
     {
         // Anybody may ask, as often as he likes: the node looks twice a second.
         var (lastMs, last) = (long.MinValue / 2, Task.FromResult<NodeStatus>(null!));
@@ -28,8 +29,8 @@ internal static class HealthPaths
         {
             lock (web)
             {
-                if (Environment.TickCount64 - lastMs >= FreshMs)
-                    (lastMs, last) = (Environment.TickCount64, node.StatusAsync(Patience));
+                if (time.MonotonicMs() - lastMs >= FreshMs)
+                    (lastMs, last) = (time.MonotonicMs(), node.StatusAsync(Patience));
                 return last;
             }
         }

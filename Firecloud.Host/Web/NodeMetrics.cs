@@ -5,6 +5,7 @@ using Akka.Actor;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Web;
 
@@ -15,14 +16,15 @@ internal sealed class NodeMetrics : IDisposable
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
     private readonly FirecloudNode _node;
+    private readonly TimeProvider _time;
     private readonly Meter _meter = new(NodeTelemetry.Name);
     private readonly Lock _lock = new();
     private NodeStatus? _status;
     private long _readMs = long.MinValue / 2;
 
-    public NodeMetrics(FirecloudNode node)
+    public NodeMetrics(FirecloudNode node, TimeProvider time)
     {
-        _node = node;
+        (_node, _time) = (node, time);
         Gauge("firecloud.serving", "{node}", "1 while requests at this node can be done, else 0.", s => s.Serving ? 1 : 0);
         Gauge("firecloud.votes.reachable", "{vote}", "Votes that this node reaches.", s => s.VotesReachable);
         Gauge("firecloud.votes.needed", "{vote}", "Votes that decide.", s => s.VotesNeeded);
@@ -113,11 +115,11 @@ internal sealed class NodeMetrics : IDisposable
     /// </remarks>
     public async Task ReadAheadAsync()
     {
-        if (Environment.TickCount64 - Volatile.Read(ref _readMs) < FreshMs)
+        if (_time.MonotonicMs() - Volatile.Read(ref _readMs) < FreshMs)
             return;
         var status = await ReadAsync();
         lock (_lock)
-            (_status, _readMs) = (status, Environment.TickCount64);
+            (_status, _readMs) = (status, _time.MonotonicMs());
     }
 
     private async Task<NodeStatus?> ReadAsync()
@@ -178,10 +180,10 @@ internal sealed class NodeMetrics : IDisposable
     {
         lock (_lock)
         {
-            if (Environment.TickCount64 - _readMs >= FreshMs)
+            if (_time.MonotonicMs() - _readMs >= FreshMs)
             {
                 _status = ReadAsync().GetAwaiter().GetResult(); // the thread that pushes has nothing else to do
-                _readMs = Environment.TickCount64;
+                _readMs = _time.MonotonicMs();
             }
             return _status is null ? [] : values(_status);
         }

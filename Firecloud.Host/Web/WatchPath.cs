@@ -4,6 +4,7 @@ using System.Text.Unicode;
 using Firecloud.Client;
 using Firecloud.Host.Resp;
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Http;
 
@@ -47,7 +48,7 @@ internal sealed class WatchPath
             // Send a periodic keep-alive comment in the event stream, so that the client can distinguish an idle stream from a
             // dead connection.
             OnProgress = () =>
-                Environment.TickCount64 < keepAliveAtMs ? Task.CompletedTask : SendAsync([.. ": keep-alive\n\n"u8]),
+                _client.Time.MonotonicMs() < keepAliveAtMs ? Task.CompletedTask : SendAsync([.. ": keep-alive\n\n"u8]),
         };
         var (who, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
         if (!user.MayNameAnyWith(Encoding.UTF8.GetBytes(prefix)))
@@ -95,7 +96,7 @@ internal sealed class WatchPath
         async Task SendAsync(byte[] message)
         {
             context.Response.ContentType ??= "text/event-stream";
-            keepAliveAtMs = Environment.TickCount64 + KeepAliveMs;
+            keepAliveAtMs = _client.Time.MonotonicMs() + KeepAliveMs;
             await context.Response.BodyWriter.WriteAsync(message, ends.Token);
         }
     }
@@ -107,7 +108,7 @@ internal sealed class WatchPath
         {
             if (_open.RoomOf(who) == 0)
                 return $"This user has its share of the {MostAtOnce} watches here, which is half at most. Ask another node.";
-            var why = _prefixes.Take(who, [prefix], Environment.TickCount64);
+            var why = _prefixes.Take(who, [prefix], _client.Time.MonotonicMs());
             if (why is null)
                 _open.Take(who);
             return why;
@@ -119,7 +120,7 @@ internal sealed class WatchPath
         lock (_lock)
         {
             _open.Give(who);
-            _prefixes.Give(who, [prefix], Environment.TickCount64);
+            _prefixes.Give(who, [prefix], _client.Time.MonotonicMs());
         }
     }
 

@@ -11,6 +11,7 @@ using Firecloud.Actors.Node;
 using Firecloud.Actors.Shared;
 using Firecloud.Client;
 using Firecloud.Host.Resp;
+using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Hosting;
@@ -48,7 +49,7 @@ internal sealed class WebServer : IAsyncDisposable
     private WebServer(ActorSystem system, FirecloudNode node, RespUsers users, IPEndPoint address, RespTls? tls)
     {
         var client = FirecloudClient.For(system); // ends with the system
-        (_watch, _metrics) = (new ClusterWatch(node, client), new NodeMetrics(node));
+        (_watch, _metrics) = (new ClusterWatch(node, client), new NodeMetrics(node, system.Time()));
         _revocations = new RevocationMonitor(tls);
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoLifetime>();
@@ -79,14 +80,14 @@ internal sealed class WebServer : IAsyncDisposable
                 });
             });
         _web = builder.Build();
-        var audit = new RespAudit(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"));
+        var audit = new RespAudit(node.Settings.Resp.Audit, Logging.GetLogger(system, "http"), system.Time());
         var access = new WebAccess(node.Settings, users, audit, tls?.AsksForCertificates == true);
         _web.Use(next => context => access.CheckAsync(context, next));
         _web.UseRouting();
-        HealthPaths.Map(_web, node);
+        HealthPaths.Map(_web, node, system.Time());
         StatusPaths.Map(_web, _watch);
         KeyPaths.Map(_web, node, client);
-        WatchPath.Map(_web, client, new SeldomWarning(Logging.GetLogger(system, "http"), 315), _watch.Stopping);
+        WatchPath.Map(_web, client, new SeldomWarning(Logging.GetLogger(system, "http"), 315, system.Time()), _watch.Stopping);
         MemberPaths.Map(_web, node);
         PageFiles.Map(_web);
         _web.MapPrometheusScrapingEndpoint(
@@ -108,7 +109,7 @@ internal sealed class WebServer : IAsyncDisposable
     public static async Task<WebServer> StartAsync(ActorSystem system, FirecloudNode node, RespUsers? users = null)
     {
         var listen = node.Settings.Http!;
-        users ??= new RespUsers(node.Settings.Resp.Users);
+        users ??= new RespUsers(node.Settings.Resp.Users, system.Time());
         var server = new WebServer(system, node, users, await listen.ResolveAsync(), RespTls.Load(node.Settings.Resp));
         try
         {

@@ -178,7 +178,7 @@ public sealed class NotificationLossTests
     {
         await using var cluster = await TestCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));
-        using var watches = new KeyWatches(() => client);
+        using var watches = new KeyWatches(() => client, TimeProvider.System);
         var (failing, healthy) = (new Follower { Fails = true }, new Follower());
         Assert.Null(await watches.FollowAsync(failing, new HashSet<string> { "k" }));
         Assert.Null(await watches.FollowAsync(healthy, new HashSet<string> { "k" }));
@@ -194,7 +194,7 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task KeyWatches_refuses_a_follower_when_the_client_cannot_be_created()
     {
-        using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"));
+        using var watches = new KeyWatches(() => throw new InvalidOperationException("test failure"), TimeProvider.System);
         var follower = new Follower();
         var refusal = await watches.FollowAsync(follower, new HashSet<string> { "k" });
         Assert.Contains("test failure", refusal, StringComparison.Ordinal);

@@ -59,10 +59,11 @@ public sealed class RespBoundsTests
         system.EventStream.Subscribe(inbox.Receiver, typeof(LogEvent));
         var log = Logging.GetLogger(system, "resp");
         // As of a certificate whose name has a line end in it.
-        new SeldomWarning(log, 306).Say($"CN=\"x\n[INFO] Audit: default ran FLUSHALL\" is refused {new string('x', 100_000)}");
-        var audit = new RespAudit(Firecloud.Actors.Settings.AuditKind.Admin, log);
+        var warning = new SeldomWarning(log, 306, TimeProvider.System);
+        warning.Say($"CN=\"x\n[INFO] Audit: default ran FLUSHALL\" is refused {new string('x', 100_000)}");
+        var audit = new RespAudit(Firecloud.Actors.Settings.AuditKind.Admin, log, TimeProvider.System);
         audit.NoteLogin(
-            new RespSession
+            new RespSession(TimeProvider.System)
             {
                 Id = 1,
                 From = null,

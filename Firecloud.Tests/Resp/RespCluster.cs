@@ -34,13 +34,14 @@ internal sealed class RespCluster : IAsyncDisposable
     /// <param name="settings">Of the section firecloud.resp, in HOCON.</param>
     /// <param name="others">Settings of other sections.</param>
     /// <param name="votes">By node.</param>
-    public static async Task<RespCluster> StartAsync(string settings, string others, int[] votes)
+    /// <param name="time">The clock of the servers, or null for the system clock. The nodes always use the system clock.</param>
+    public static async Task<RespCluster> StartAsync(string settings, string others, int[] votes, TimeProvider? time = null)
     {
         var text = $"firecloud.resp {{\nlisten = \"127.0.0.1:0\"\nallow-flushall = on\n{settings}\n}}\n{others}";
         var cluster = new RespCluster(await TestCluster.StartAsync(votes.Length > 0 ? votes : [2, 1, 1, 1], text));
         for (var node = 0; node < cluster.Nodes.Count; node++)
         {
-            var server = await RespServer.StartAsync(cluster.Nodes.System(node), cluster.Nodes.Node(node));
+            var server = await RespServer.StartAsync(cluster.Nodes.System(node), cluster.Nodes.Node(node), time: time);
             (cluster._servers[node], cluster._ports[node]) = (server, server.Address.Port);
         }
         return cluster;

@@ -5,6 +5,7 @@ using System.Net;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Resp;
+using Microsoft.Extensions.Time.Testing;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -111,10 +112,10 @@ public sealed class RespLoginTests
     [Fact]
     public async Task Wrong_passwords_cost_their_address_time_and_nobody_else()
     {
-        var now = 1_000_000L;
+        var time = new FakeTimeProvider();
         var users = new RespUsers(
             [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],
-            () => now
+            time
         );
         Assert.NotNull((await LogInAsync("open sesame", IPAddress.Parse("192.0.2.2"))).User);
         // The same wrong one again is no further guess.
@@ -131,7 +132,7 @@ public sealed class RespLoginTests
         Assert.NotNull((await LogInAsync("open sesame", Honest)).User);
         for (var pause = 200; pause < 5000; pause *= 2)
         {
-            now += pause;
+            time.Advance(TimeSpan.FromMilliseconds(pause));
             Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess after {pause}", Attacker)).Error);
             Assert.Contains(
                 $" {Math.Min(5000, 2 * pause)} ms",
@@ -139,7 +140,7 @@ public sealed class RespLoginTests
                 StringComparison.Ordinal
             );
         }
-        now += 5000;
+        time.Advance(TimeSpan.FromSeconds(5));
         Assert.NotNull((await LogInAsync("open sesame", Attacker)).User);
 
         Task<Login> LogInAsync(string password, IPAddress from) =>
@@ -152,7 +153,7 @@ public sealed class RespLoginTests
     {
         var users = new RespUsers(
             [new RespUserSettings("default", PasswordHash.Create("open sesame"u8.ToArray(), 1000), true, true, [])],
-            () => 0
+            new FakeTimeProvider()
         );
         Assert.NotNull((await LogInAsync("open sesame")).User);
         for (var i = 0; i < LoginSource.FreeFailures + 1; i++)

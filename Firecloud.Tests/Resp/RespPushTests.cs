@@ -1,6 +1,8 @@
 // RespPushTests.cs - what clients of the Redis protocol are told of changes: caches, subscriptions, FIRECLOUD.WATCH.
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Protocol;
+using Microsoft.Extensions.Time.Testing;
 using StackExchange.Redis;
 using Xunit;
 
@@ -59,7 +61,8 @@ public sealed class RespPushTests
     public async Task One_user_gets_half_of_the_prefixes_however_many_connections_it_has()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
-        await using var cluster = await RespCluster.StartAsync($"users = [\"ann {hash} read\", \"bob {hash} read\"]", 2, 1);
+        var (users, time) = ($"users = [\"ann {hash} read\", \"bob {hash} read\"]", new FakeTimeProvider());
+        await using var cluster = await RespCluster.StartAsync(users, "", [2, 1], time);
         await using RespTestClient first = await cluster.ConnectAsync(),
             second = await cluster.ConnectAsync(),
             third = await cluster.ConnectAsync(),
@@ -72,9 +75,10 @@ public sealed class RespPushTests
         Assert.StartsWith("-ERR This user may follow 0 more", await FollowAsync(fifth, "ann", 1), StringComparison.Ordinal);
         Assert.Equal("+OK", await FollowAsync(other, "bob", 64));
         Assert.Equal("+OK", await first.AskAsync("CLIENT", "TRACKING", "OFF"));
-        using var patience = new CancellationTokenSource(TimeSpan.FromSeconds(30));
-        while (await FollowAsync(fifth, "ann", 1) != "+OK")
-            await Task.Delay(100, patience.Token);
+        time.Advance(TimeSpan.FromMilliseconds(UserPrefixes.CountsOnMs - 1));
+        Assert.StartsWith("-ERR This user may follow 0 more", await FollowAsync(fifth, "ann", 1), StringComparison.Ordinal);
+        time.Advance(TimeSpan.FromMilliseconds(1));
+        Assert.Equal("+OK", await FollowAsync(fifth, "ann", 1));
 
         async Task<string> FollowAsync(RespTestClient client, string user, int count)
         {

@@ -1,4 +1,5 @@
 using Akka.Event;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Logs;
 
@@ -43,7 +44,7 @@ public class AkkaLog(LogWriter writer) : MinimalLogger
     {
         if (line.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) != true)
             return "";
-        return _repetitions.Say($"{line.Message}", Environment.TickCount64) switch
+        return _repetitions.Say($"{line.Message}", TimeProvider.System.MonotonicMs()) switch
         {
             null => null,
             0 => "",

@@ -5,6 +5,7 @@
 // FAILURE  what the stream does not take is dropped and counted; a line says so where the gap is, once the stream takes lines
 //          again.
 using System.Text;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Logs;
 
@@ -45,6 +46,9 @@ public sealed class LogWriter(Func<Stream> open)
         }
     }
 
+    // Monitor.Wait measures real time, so its deadlines must come from the system clock.
+    private static long NowMs => TimeProvider.System.MonotonicMs();
+
     /// <summary>Adds a line. Any thread; never waits, never throws.</summary>
     /// <param name="line">The text without a line terminator. Line breaks and other control characters are escaped.</param>
     public void Write(string line)
@@ -70,10 +74,10 @@ public sealed class LogWriter(Func<Stream> open)
     /// <param name="patience">At most so long.</param>
     public void Flush(TimeSpan patience)
     {
-        var end = Environment.TickCount64 + (long)patience.TotalMilliseconds;
+        var end = NowMs + (long)patience.TotalMilliseconds;
         lock (_gate)
         {
-            while ((_isWriting || _waiting.Length > 0) && !_isFailing && end - Environment.TickCount64 is > 0 and var left)
+            while ((_isWriting || _waiting.Length > 0) && !_isFailing && end - NowMs is > 0 and var left)
             {
                 Monitor.Wait(_gate, (int)left);
             }
@@ -135,11 +139,7 @@ public sealed class LogWriter(Func<Stream> open)
             _dropped += lines;
             Monitor.PulseAll(_gate);
             // Lines that come meanwhile don't end the pause: else each would be another try.
-            for (
-                var end = Environment.TickCount64 + (long)Pause.TotalMilliseconds;
-                failed && end - Environment.TickCount64 is > 0 and var left;
-
-            )
+            for (var end = NowMs + (long)Pause.TotalMilliseconds; failed && end - NowMs is > 0 and var left; )
             {
                 Monitor.Wait(_gate, (int)left);
             }
@@ -150,6 +150,6 @@ public sealed class LogWriter(Func<Stream> open)
     private static string Gap(long lines, string why) =>
         string.Create(
             System.Globalization.CultureInfo.InvariantCulture,
-            $"[WARNING][{DateTime.UtcNow:MM/dd/yyyy HH:mm:ss.fff}Z] {lines} lines of the log are missing here: {why}\n"
+            $"[WARNING][{TimeProvider.System.GetUtcNow():MM/dd/yyyy HH:mm:ss.fff}Z] {lines} lines of the log are missing here: {why}\n"
         );
 }

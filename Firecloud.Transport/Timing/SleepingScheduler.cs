@@ -22,14 +22,20 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     private readonly ConcurrentDictionary<Job, bool> _jobs = new(); // a set
     private volatile bool _isOff;
 
+    /// <summary>
+    /// The clock that drives the timers. A test that needs virtual time replaces it before starting a node or a client, because
+    /// timers and actors keep the clock with which they were created.
+    /// </summary>
+    internal TimeProvider Time { get; set; } = TimeProvider.System;
+
     /// <inheritdoc/>
-    public override TimeSpan MonotonicClock => TimeSpan.FromMicroseconds(Timing.MonotonicClock.NowUs);
+    public override TimeSpan MonotonicClock => Time.GetElapsedTime(0);
 
     /// <inheritdoc/>
     public override TimeSpan HighResMonotonicClock => MonotonicClock;
 
     /// <inheritdoc/>
-    protected override DateTimeOffset TimeNow => DateTimeOffset.UtcNow;
+    protected override DateTimeOffset TimeNow => Time.GetUtcNow();
 
     /// <summary>Runs at once what was not due yet, as Akka's own scheduler does: somebody may wait for it.</summary>
     public void Dispose()
@@ -103,7 +109,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         private readonly Action _action;
         private readonly ICancelable? _cancelable;
         private readonly Lock _gate = new();
-        private readonly Timer _timer;
+        private readonly ITimer _timer;
         private CancellationTokenRegistration _registration;
         private TimeSpan _left; // beyond what the timer waits now
         private bool _hasEnded; // under the job's lock, as are changes of the timer: one that was disposed can't be changed
@@ -113,7 +119,12 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             (_scheduler, _interval, _action, _cancelable) = (scheduler, interval, action, cancelable);
             // Else the timer holds on to whatever belongs to the caller's request, such as its trace.
             AsyncFlowControl? suppressed = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
-            _timer = new Timer(static job => ((Job)job!).OnTimer(), this, Timeout.Infinite, Timeout.Infinite);
+            _timer = scheduler.Time.CreateTimer(
+                static job => ((Job)job!).OnTimer(),
+                this,
+                Timeout.InfiniteTimeSpan,
+                Timeout.InfiniteTimeSpan
+            );
             suppressed?.Undo();
         }
 

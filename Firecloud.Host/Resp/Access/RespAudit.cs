@@ -8,12 +8,13 @@ namespace Firecloud.Host.Resp;
 /// <summary>Writes to the log who changed or administered what. Values are never in it.</summary>
 /// <param name="kind">What is noted.</param>
 /// <param name="log">The node's.</param>
-internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log)
+/// <param name="time">The clock that limits the rate of warnings.</param>
+internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {
     private const int MaxKeys = 8;
     private const int MaxName = 128;
 
-    private readonly SeldomWarning _logins = new(log, 311);
+    private readonly SeldomWarning _logins = new(log, 311, time);
 
     /// <summary>A command that was answered, or whose connection ended before.</summary>
     /// <param name="call">The command.</param>

@@ -9,6 +9,7 @@ using System.Net;
 using System.Security.Cryptography;
 using System.Text;
 using Firecloud.Actors.Settings;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
@@ -26,7 +27,7 @@ internal sealed class RespUsers
     private const int MaxPassword = 1024;
 
     private readonly Dictionary<string, (PasswordHash Hash, Principal User)> _users;
-    private readonly Func<long> _nowMs;
+    private readonly TimeProvider _time;
     private readonly byte[] _key = RandomNumberGenerator.GetBytes(32);
     private readonly PasswordChecks _checks = new();
     private readonly Lock _lock = new();
@@ -35,11 +36,11 @@ internal sealed class RespUsers
     private readonly Dictionary<IPAddress, LoginSource> _sources = [];
 
     /// <param name="users">Of the settings.</param>
-    /// <param name="nowMs">The system's clock; tests have their own.</param>
-    public RespUsers(IReadOnlyList<RespUserSettings> users, Func<long>? nowMs = null)
+    /// <param name="time">The clock that measures the delays after failed logins.</param>
+    public RespUsers(IReadOnlyList<RespUserSettings> users, TimeProvider time)
     {
         _users = users.ToDictionary(u => u.Name, u => (u.Password, Principal.From(u)), StringComparer.Ordinal);
-        _nowMs = nowMs ?? (() => Environment.TickCount64);
+        _time = time;
     }
 
     /// <summary>True if at least one user is configured.</summary>
@@ -70,7 +71,7 @@ internal sealed class RespUsers
         lock (_lock)
         {
             source = SourceOf(RespPlaces.GroupOf(from));
-            var heldMs = source.HeldFor(_nowMs());
+            var heldMs = source.HeldFor(_time.MonotonicMs());
             if (heldMs <= 0 || source.HasLoggedIn)
             {
                 if (_right.Contains(both))
@@ -100,7 +101,7 @@ internal sealed class RespUsers
             // Several may have waited for this check: it is one guess.
             var isNew = _wrong.Add(both);
             if (isNew)
-                source.Fail(_nowMs());
+                source.Fail(_time.MonotonicMs());
             return Wrong(isNew);
         }
     }

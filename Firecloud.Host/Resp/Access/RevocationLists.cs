@@ -16,6 +16,9 @@ internal sealed class RevocationLists(string file)
     private int _reloads;
     private IReadOnlyList<X509Crl> _lists = [];
 
+    // X509Chain validates certificates against the system clock, so their revocation lists use the same clock.
+    private static DateTime UtcNow => TimeProvider.System.GetUtcNow().UtcDateTime;
+
     /// <summary>
     /// Why a client's certificate is not taken, or null. The list of its authority has to be there, and be current.
     /// </summary>
@@ -36,7 +39,7 @@ internal sealed class RevocationLists(string file)
                 .MaxBy(l => l.ThisUpdate);
             if (own is null && i == 0)
                 return $"{file} holds no revocation list of its authority";
-            if (own?.NextUpdate < DateTime.UtcNow)
+            if (own?.NextUpdate < UtcNow)
                 return $"the revocation list of its authority has been out of date since {own.NextUpdate:u}; renew {file}";
             if (own?.IsRevoked(certificate) == true)
                 return "it was revoked";
@@ -49,7 +52,7 @@ internal sealed class RevocationLists(string file)
     {
         lock (_lock)
         {
-            var expired = Read().Count(list => list.NextUpdate < DateTime.UtcNow);
+            var expired = Read().Count(list => list.NextUpdate < UtcNow);
             return (_reloads, expired);
         }
     }

@@ -1,5 +1,6 @@
 // ExpiryCommands.cs - when values expire: asked, set, taken away. Each is one operation, decided by the key's owner.
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
@@ -94,7 +95,7 @@ internal static class ExpiryCommands
             else if (get.Result.ExpiresAt is var at && at == 0)
                 writer.Integer(-1);
             else
-                writer.Integer(Rounded(isAbsolute ? at : Math.Max(0, at - ExpiryTime.NowMs), unitMs));
+                writer.Integer(Rounded(isAbsolute ? at : Math.Max(0, at - call.Server.Time.UnixMs()), unitMs));
         };
     }
 
@@ -118,7 +119,7 @@ internal static class ExpiryCommands
             return Fail("ERR GT and LT options at the same time are not compatible");
         if (!call.TryInteger(2, out var number))
             return Fail(RespErrors.NotAnInteger);
-        if (form.At(number) is not { } time)
+        if (form.At(number, call.Server.Time) is not { } time)
             return Fail(ExpiryTime.Wrong(call));
         var update = new Update
         {

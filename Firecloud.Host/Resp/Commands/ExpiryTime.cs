@@ -1,4 +1,5 @@
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
@@ -29,13 +30,14 @@ internal readonly record struct TimeForm(long UnitMs, bool IsAbsolute)
 
     /// <summary>The time that a number stands for.</summary>
     /// <param name="number">Any.</param>
+    /// <param name="clock">The clock against which a relative time is checked for overflow.</param>
     /// <returns>Null where it is out of range.</returns>
-    public ExpiryTime? At(long number)
+    public ExpiryTime? At(long number, TimeProvider clock)
     {
         if (number > long.MaxValue / UnitMs || number < long.MinValue / UnitMs)
             return null;
         var time = number * UnitMs;
-        return !IsAbsolute && time > long.MaxValue - ExpiryTime.NowMs ? null : new ExpiryTime(time, !IsAbsolute);
+        return !IsAbsolute && time > long.MaxValue - clock.UnixMs() ? null : new ExpiryTime(time, !IsAbsolute);
     }
 }
 
@@ -45,9 +47,6 @@ internal readonly record struct TimeForm(long UnitMs, bool IsAbsolute)
 /// wrong.</param>
 internal readonly record struct ExpiryTime(long Ms, bool FromNow)
 {
-    /// <summary>This node's clock, milliseconds since 1970.</summary>
-    public static long NowMs => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
-
     /// <summary>True for a time that is over by any clock.</summary>
     public bool IsOver => Ms <= 0;
 
@@ -62,7 +61,7 @@ internal readonly record struct ExpiryTime(long Ms, bool FromNow)
         time = default;
         if (!call.TryInteger(index, out var number))
             return RespErrors.NotAnInteger;
-        if (number <= 0 || form.At(number) is not { } read)
+        if (number <= 0 || form.At(number, call.Server.Time) is not { } read)
             return Wrong(call);
         time = read;
         return null;

@@ -5,6 +5,7 @@ using System.Text;
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
@@ -77,7 +78,7 @@ internal static class RespInfo
 
     private static (string, object)[] Server(RespServer server)
     {
-        var uptime = (Environment.TickCount64 - server.StartedMs) / 1000;
+        var uptime = (server.Time.MonotonicMs() - server.StartedMs) / 1000;
         return
         [
             ("redis_version", ServerCommands.RedisVersion),

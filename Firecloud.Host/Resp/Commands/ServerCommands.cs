@@ -40,7 +40,7 @@ internal static class ServerCommands
             Group = Group,
             Since = "2.6.0",
             Summary = "This node's clock: seconds since 1970, and microseconds.",
-            Plan = _ => Time,
+            Plan = call => writer => Time(writer, call.Server.Time),
         },
         new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
@@ -109,9 +109,9 @@ internal static class ServerCommands
             ("timeout", Number(server.Settings.IdleTimeoutMs / 1000)),
         ];
 
-    private static void Time(RespWriter writer)
+    private static void Time(RespWriter writer, TimeProvider clock)
     {
-        var micros = (DateTimeOffset.UtcNow - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
+        var micros = (clock.GetUtcNow() - DateTimeOffset.UnixEpoch).Ticks / TimeSpan.TicksPerMicrosecond;
         writer.Array(2);
         writer.Bulk(Number(micros / 1_000_000));
         writer.Bulk(Number(micros % 1_000_000));

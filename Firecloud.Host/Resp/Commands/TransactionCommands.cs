@@ -2,6 +2,7 @@
 // and EXEC waits in the session; EXEC reads the key, computes what the commands come to, and writes that on the condition that
 // the key is still what was read (KeyTransaction). Where it is not, it computes anew.
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
@@ -230,7 +231,8 @@ internal static class TransactionCommands
     /// <returns>Null where they are done; else what EXEC answers instead.</returns>
     private static async Task<Answer?> RunAsync(CommandCall call, Key key, List<RespRequest> requests, EntryVersion? watched)
     {
-        var (node, startedMs) = (call.Server.Node, Environment.TickCount64);
+        var (node, time) = (call.Server.Node, call.Server.Time);
+        var startedMs = time.MonotonicMs();
         for (var seen = await call.RunAsync(key, GetWithExpiry); ; )
         {
             if (seen.Kind != ResultKind.Done)
@@ -240,7 +242,7 @@ internal static class TransactionCommands
             var (transaction, bytes) = (new KeyTransaction(seen), 0L);
             foreach (var request in requests)
             {
-                request.Settle(transaction.Run(request.Operation, node.Settings.Limits.Value, ExpiryTime.NowMs));
+                request.Settle(transaction.Run(request.Operation, node.Settings.Limits.Value, time.UnixMs()));
                 bytes += request.Result.Value?.Length ?? 0;
             }
             if (bytes > call.Server.Settings.MaxOutputBytes)
@@ -256,7 +258,7 @@ internal static class TransactionCommands
                 return null;
             if (written.Kind != ResultKind.Done)
                 return Fail(RespErrors.Of("EXEC", written)); // refused, or perhaps done
-            if (Environment.TickCount64 - startedMs > node.Settings.RequestTimeoutMs)
+            if (time.MonotonicMs() - startedMs > node.Settings.RequestTimeoutMs)
                 return Fail("TIMEDOUT EXEC: others change the key all the time. Nothing was done; try again.");
             seen = written is { Kind: ResultKind.Done, ValueKnown: false } ? await call.RunAsync(key, GetWithExpiry) : written;
         }

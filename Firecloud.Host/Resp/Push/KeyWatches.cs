@@ -1,6 +1,7 @@
 // KeyWatches.cs - watches keys for the clients of one server: one watch for each prefix, however many follow it.
 using Firecloud.Client;
 using Firecloud.Protocol;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
@@ -25,8 +26,9 @@ internal interface IKeyFollower
 
 /// <summary>The watches of one server.</summary>
 /// <param name="client">Reads at this node, and at others while this one can't.</param>
+/// <param name="time">The clock that measures how long a released prefix still counts against a quota.</param>
 /// <param name="warn">Logs the reason why a watch failed.</param>
-internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? warn = null) : IDisposable
+internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time, Action<string>? warn = null) : IDisposable
 {
     private const int MostPrefixes = 512;
     private const int MostOfOne = 64;
@@ -64,7 +66,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
             if (count > MostOfOne)
                 return $"ERR This client would watch {count} prefixes; the limit is {MostOfOne}.";
             var user = new Requester(follower.User, null, IsTrusted: false);
-            if (_shares.Take(user, added, Environment.TickCount64) is { } why)
+            if (_shares.Take(user, added, time.MonotonicMs()) is { } why)
                 return $"ERR {why}";
             _taken[follower] = taken;
             foreach (var prefix in added)
@@ -94,7 +96,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, Action<string>? w
             foreach (var (prefix, user) in taken.Where(t => !prefixes.Contains(t.Key)).ToArray())
             {
                 taken.Remove(prefix);
-                _shares.Give(user, [prefix], Environment.TickCount64);
+                _shares.Give(user, [prefix], time.MonotonicMs());
                 var watch = _byPrefix[prefix];
                 if (watch.Remove(follower))
                     continue;

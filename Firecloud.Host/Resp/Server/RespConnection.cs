@@ -6,6 +6,7 @@
 using System.Buffers;
 using System.IO.Pipelines;
 using Firecloud.Actors.Settings;
+using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
 
@@ -163,7 +164,7 @@ internal sealed class RespConnection
             IsWaiting = true;
             var read = await _input.ReadAsync();
             IsWaiting = false;
-            Session.LastMs = Environment.TickCount64;
+            Session.LastMs = Server.Time.MonotonicMs();
             var buffer = read.Buffer;
             var isStranger = Session.User is null;
             var more = Parse(ref buffer, isStranger);
@@ -200,7 +201,7 @@ internal sealed class RespConnection
             Pushes.WriteTo(_writer);
             if (!await FlushAsync() || (read.IsCompleted && !more))
                 break;
-            Session.LastMs = Environment.TickCount64;
+            Session.LastMs = Server.Time.MonotonicMs();
         }
     }
 

@@ -13,6 +13,7 @@ using Firecloud.Actors.Settings;
 using Firecloud.Actors.Storage;
 using Firecloud.Client;
 using Firecloud.Host.Web;
+using Firecloud.Transport.Timing;
 using Microsoft.AspNetCore.Builder;
 using Microsoft.AspNetCore.Connections;
 using Microsoft.AspNetCore.Connections.Features;
@@ -35,7 +36,7 @@ internal sealed class RespServer : IAsyncDisposable
     private readonly ConcurrentDictionary<long, RespConnection> _clients = new();
     private readonly CancellationTokenSource _stopping = new();
     private readonly WebApplication _web;
-    private readonly Timer _sweeper;
+    private readonly ITimer _sweeper;
     private readonly RevocationMonitor _revocations;
     private readonly SeldomWarning _http;
     private readonly SeldomWarning _cutStrangers;
@@ -44,10 +45,18 @@ internal sealed class RespServer : IAsyncDisposable
     private readonly SeldomWarning _certificates;
     private long _lastId;
 
-    private RespServer(ActorSystem system, FirecloudNode node, RespUsers users, IPEndPoint address, RespTls? tls)
+    private RespServer(
+        ActorSystem system,
+        FirecloudNode node,
+        RespUsers users,
+        IPEndPoint address,
+        RespTls? tls,
+        TimeProvider time
+    )
     {
         var settings = node.Settings.Resp;
-        (Node, Settings) = (node, settings);
+        (Node, Settings, Time) = (node, settings, time);
+        StartedMs = Time.MonotonicMs();
         Log = Logging.GetLogger(system, "resp");
         var places = ConnectionLimits(settings);
         if (places.Clients < settings.MaxClients)
@@ -62,21 +71,21 @@ internal sealed class RespServer : IAsyncDisposable
         }
         (MaxClients, Places) = (places.Clients, new RespPlaces(places));
         (_http, _cutStrangers, _cutClients, _cutHolders) = (
-            new SeldomWarning(Log, 306),
-            new SeldomWarning(Log, 307),
-            new SeldomWarning(Log, 308),
-            new SeldomWarning(Log, 309)
+            new SeldomWarning(Log, 306, Time),
+            new SeldomWarning(Log, 307, Time),
+            new SeldomWarning(Log, 308, Time),
+            new SeldomWarning(Log, 309, Time)
         );
         Memory = new RespMemory(settings.MemoryBytes);
         Users = users;
         var client = new Lazy<FirecloudClient>(() => FirecloudClient.For(system));
-        Watches = new KeyWatches(() => client.Value, new SeldomWarning(Log, 315).Say);
-        Audit = new RespAudit(settings.Audit, Log);
-        _certificates = new SeldomWarning(Log, 310);
+        Watches = new KeyWatches(() => client.Value, Time, new SeldomWarning(Log, 315, Time).Say);
+        Audit = new RespAudit(settings.Audit, Log, Time);
+        _certificates = new SeldomWarning(Log, 310, Time);
         _revocations = new RevocationMonitor(tls);
         TakesStrangers = !settings.IsProtected || Users.Any || tls?.AsksForCertificates == true;
         _web = Create(address, tls, places);
-        _sweeper = new Timer(_ => EndLate(), null, SweepTime, SweepTime);
+        _sweeper = Time.CreateTimer(_ => EndLate(), null, SweepTime, SweepTime);
     }
 
     public FirecloudNode Node { get; }
@@ -103,7 +112,10 @@ internal sealed class RespServer : IAsyncDisposable
 
     public ILoggingAdapter Log { get; }
 
-    public long StartedMs { get; } = Environment.TickCount64;
+    /// <summary>The clock of the server.</summary>
+    public TimeProvider Time { get; }
+
+    public long StartedMs { get; }
 
     /// <summary>Cancelled when the server stops.</summary>
     public CancellationToken Stopping => _stopping.Token;
@@ -129,16 +141,24 @@ internal sealed class RespServer : IAsyncDisposable
     /// <param name="node">The node; its settings name an address.</param>
     /// <exception cref="RespStartException">The address or the certificates can't be used; the message says why.</exception>
     /// <param name="users">Those of the settings, shared with the node's other doors; null: its own.</param>
-    public static async Task<RespServer> StartAsync(ActorSystem system, FirecloudNode node, RespUsers? users = null)
+    /// <param name="time">The clock of the server, or null to use the clock of the actor system.</param>
+    public static async Task<RespServer> StartAsync(
+        ActorSystem system,
+        FirecloudNode node,
+        RespUsers? users = null,
+        TimeProvider? time = null
+    )
     {
+        time ??= system.Time();
         var settings = node.Settings.Resp;
         var tls = RespTls.Load(settings);
         var server = new RespServer(
             system,
             node,
-            users ?? new RespUsers(settings.Users),
+            users ?? new RespUsers(settings.Users, time),
             await settings.Listen!.ResolveAsync(),
-            tls
+            tls,
+            time
         );
         try
         {
@@ -173,7 +193,7 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>A client has logged out.</summary>
     public void LogOut(RespPlace place)
     {
-        Places.LogOut(place, Environment.TickCount64, out var gone);
+        Places.LogOut(place, Time.MonotonicMs(), out var gone);
         CutStranger(gone, "more came than firecloud.resp.max-strangers");
     }
 
@@ -200,7 +220,7 @@ internal sealed class RespServer : IAsyncDisposable
     public async Task EnterAsync(ConnectionContext context, ConnectionDelegate next)
     {
         TcpProgress.KeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
-        var place = Places.Enter(context, Environment.TickCount64, out var gone);
+        var place = Places.Enter(context, Time.MonotonicMs(), out var gone);
         CutStranger(gone, "more came than firecloud.resp.max-strangers");
         context.Features.Set(place);
         try
@@ -216,7 +236,7 @@ internal sealed class RespServer : IAsyncDisposable
     /// <summary>Serves one connection, which has its place, to its end.</summary>
     public async Task ServeAsync(ConnectionContext context)
     {
-        var session = new RespSession
+        var session = new RespSession(Time)
         {
             Id = Interlocked.Increment(ref _lastId),
             From = context.RemoteEndPoint,
@@ -292,7 +312,7 @@ internal sealed class RespServer : IAsyncDisposable
 
     private void EndLate()
     {
-        var now = Environment.TickCount64;
+        var now = Time.MonotonicMs();
         foreach (var place in Places.Late(now - Settings.LoginTimeoutMs))
             CutStranger(place, "it did not log in within firecloud.resp.login-timeout");
         if (Settings.IdleTimeoutMs == 0)

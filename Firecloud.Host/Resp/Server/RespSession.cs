@@ -1,13 +1,15 @@
 using System.Globalization;
 using System.Net;
 using Firecloud.Actors.Settings;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
 /// <summary>
 /// What is known of one client. Changed by its own commands only; CLIENT LIST of others reads it a moment late.
 /// </summary>
-internal sealed class RespSession
+/// <param name="time">The clock of the server.</param>
+internal sealed class RespSession(TimeProvider time)
 {
     /// <summary>Counts the server's clients, from 1.</summary>
     public required long Id { get; init; }
@@ -19,10 +21,10 @@ internal sealed class RespSession
     public required EndPoint? At { get; init; }
 
     /// <summary>When it came, milliseconds of the system's clock.</summary>
-    public long SinceMs { get; } = Environment.TickCount64;
+    public long SinceMs { get; } = time.MonotonicMs();
 
     /// <summary>When its last bytes came.</summary>
-    public long LastMs { get; set; } = Environment.TickCount64;
+    public long LastMs { get; set; } = time.MonotonicMs();
 
     /// <summary>2 or 3.</summary>
     public int Protocol { get; set; } = 2;
@@ -68,5 +70,5 @@ internal sealed class RespSession
                 + $"multi={Transaction?.Count ?? -1} events=r cmd={LastCommand} user={User?.Name ?? "(none)"} redir=-1 resp={Protocol} lib-name={Library} lib-ver={LibraryVersion}"
         );
 
-    private static long Age(long sinceMs) => (Environment.TickCount64 - sinceMs) / 1000;
+    private long Age(long sinceMs) => (time.MonotonicMs() - sinceMs) / 1000;
 }

@@ -1,4 +1,5 @@
 using Akka.Event;
+using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
@@ -7,7 +8,8 @@ namespace Firecloud.Host.Resp;
 /// </summary>
 /// <param name="log">The node's.</param>
 /// <param name="id">The number of its lines.</param>
-internal sealed class SeldomWarning(ILoggingAdapter log, int id)
+/// <param name="time">The clock that measures the interval between warnings.</param>
+internal sealed class SeldomWarning(ILoggingAdapter log, int id, TimeProvider time)
 {
     private const long QuietMs = 10_000;
 
@@ -19,7 +21,7 @@ internal sealed class SeldomWarning(ILoggingAdapter log, int id)
     public void Say(string what)
     {
         var count = Interlocked.Increment(ref _count);
-        var (now, due) = (Environment.TickCount64, Interlocked.Read(ref _dueMs));
+        var (now, due) = (time.MonotonicMs(), Interlocked.Read(ref _dueMs));
         if (due > now || Interlocked.CompareExchange(ref _dueMs, now + QuietMs, due) != due)
             return;
         log.Warning("F{0} {1} ({2} times so far)", id, RespErrors.Printable(what), count);

@@ -1,0 +1,25 @@
+using Akka.Actor;
+
+namespace Firecloud.Transport.Timing;
+
+/// <summary>Finds the clock of an actor system, and reads a clock in the units that the protocol uses.</summary>
+internal static class Clocks
+{
+    /// <summary>
+    /// Returns the clock that drives the timers of an actor system. A system with a scheduler other than
+    /// <see cref="SleepingScheduler"/> uses the system clock.
+    /// </summary>
+    public static TimeProvider Time(this ActorSystem system) =>
+        (system.Scheduler as SleepingScheduler)?.Time ?? TimeProvider.System;
+
+    /// <summary>Returns the monotonic time in milliseconds since an arbitrary origin.</summary>
+    /// <remarks>
+    /// Actors call this method for every message. For the system clock it therefore reads the tick count, which is coarser and
+    /// cheaper than the high-resolution timestamp.
+    /// </remarks>
+    public static long MonotonicMs(this TimeProvider time) =>
+        time == TimeProvider.System ? Environment.TickCount64 : time.GetTimestamp() / (time.TimestampFrequency / 1000);
+
+    /// <summary>Returns the wall-clock time in milliseconds since the Unix epoch.</summary>
+    public static long UnixMs(this TimeProvider time) => time.GetUtcNow().ToUnixTimeMilliseconds();
+}
