@@ -1,4 +1,5 @@
 using System.Text.RegularExpressions;
+using Firecloud.Actors.Settings;
 using Xunit;
 
 namespace Firecloud.Tests.Docs;
@@ -23,7 +24,7 @@ public sealed partial class ReadmeTests
     public void Every_setting_is_described()
     {
         var reference = File.ReadAllText(Path.Combine(Command.Root, "docs", "reference.md"));
-        var settings = Actors.Settings.UnknownKeys.Paths(Actors.Settings.NodeSettings.Reference, "firecloud");
+        var settings = UnknownKeys.Paths(NodeSettings.Reference, "firecloud");
         Assert.All(settings, key => Assert.Contains($"`{key["firecloud.".Length..]}`", reference, StringComparison.Ordinal));
     }
 

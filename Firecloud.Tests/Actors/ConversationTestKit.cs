@@ -1,0 +1,155 @@
+using Akka.Actor;
+using Akka.Configuration;
+using Akka.Event;
+using Akka.TestKit.Xunit2;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Firecloud.Transport.Timing;
+using Microsoft.Extensions.Time.Testing;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Actors;
+
+/// <summary>
+/// Runs one actor of one node in a four-member cluster with default settings. Member 0 is the master and has two votes, the
+/// other members have one vote each, and a quorum is three votes. Every other actor of the cluster is a probe.
+/// </summary>
+/// <remarks>
+/// The actor and its timers run on the test's thread. When a send or <see cref="Advance"/> returns, the actor has therefore
+/// sent every resulting message, and a test can prove the absence of a message without waiting.
+/// </remarks>
+public abstract class ConversationTestKit : TestKit
+{
+    private protected const int MemberCount = 4;
+    private protected const int Master = 0;
+    private protected const ulong Boot = 1;
+
+    private const ulong ClusterId = 739;
+
+    private static readonly Config Settings = ConfigurationFactory.ParseString(
+        """
+        akka.loglevel = WARNING
+        akka.test.single-expect-default = 10 s
+        akka.scheduler.implementation = "Firecloud.Transport.Timing.SleepingScheduler, Firecloud.Transport"
+        firecloud {
+          members = ["node0:1000", "node1:1000", "node2:1000", "node3:1000"]
+          votes = [2, 1, 1, 1]
+          shards = 1
+          storage.kind = memory
+        }
+        """
+    );
+
+    private NodeContext _node = null!;
+    private IActorRef _actor = ActorRefs.Nobody;
+
+    private protected ConversationTestKit(ITestOutputHelper output)
+        : base(Settings, output: output)
+    {
+        ((SleepingScheduler)Sys.Scheduler).Time = Time;
+        (Replicas, Coordinators, Links, Scans) = (Probes("replica"), Probes("coordinator"), Probes("links"), Probes("scans"));
+        (Parent, Client) = (Probe("parent"), Probe("client"));
+    }
+
+    private protected FakeTimeProvider Time { get; } = new();
+
+    private protected MemoryRecordStore Store { get; } =
+        new(shards: 1, MemberCount) { Identity = new StoreIdentity(Boot) { ClusterId = ClusterId } };
+
+    private protected PeerProbe[] Replicas { get; }
+
+    private protected PeerProbe[] Coordinators { get; }
+
+    private protected PeerProbe[] Links { get; }
+
+    private protected PeerProbe[] Scans { get; }
+
+    /// <summary>The supervisor of the actor under test.</summary>
+    private protected PeerProbe Parent { get; }
+
+    private protected PeerProbe Client { get; }
+
+    /// <summary>The member on which the actor under test runs.</summary>
+    private protected int LocalMember => _node.Self;
+
+    /// <summary>The membership that the node has installed.</summary>
+    private protected ConfigurationRecord Membership => _node.Record;
+
+    /// <summary>Starts the actor under test on a member, and reports all members as reachable.</summary>
+    private protected void Start<TActor>(int member, Func<NodeContext, Props> props)
+        where TActor : ActorBase
+    {
+        var settings = NodeSettings.From(ConfigurationFactory.ParseString($"firecloud.node = {member}").WithFallback(Settings));
+        _node = new NodeContext(settings, record: null, Boot, Logging.GetLogger(Sys, "node"), Time) { ClusterId = ClusterId };
+        Peer[] peers =
+        [
+            .. Enumerable
+                .Range(0, MemberCount)
+                .Select(i => new Peer(Replicas[i].Ref, Coordinators[i].Ref, Links[i].Ref, Scans[i].Ref, ActorRefs.Nobody)),
+        ];
+        _node.SetPeers(_ => peers, _ => int.MaxValue);
+        _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
+        SetReachable(0, 1, 2, 3);
+    }
+
+    /// <summary>Sends a message from the local node to the actor under test. Local messages are not encoded.</summary>
+    private protected void SendLocal(object message, PeerProbe? from = null) => _actor.Tell(message, from?.Ref);
+
+    /// <summary>Sends a message in the wire format, by default in the node's current epoch.</summary>
+    private protected void SendRemote(object message, PeerProbe from, uint? epoch = null)
+    {
+        var codec = new Codec(MemberCount, shards: 1, epoch ?? Membership.Configuration.Epoch);
+        _actor.Tell(new Frame(codec.Encode(message, ClusterId)), from.Ref);
+    }
+
+    /// <summary>Reports which members are reachable and voting, as the node's membership actor would.</summary>
+    private protected void SetReachable(params int[] members) => SetView(NodeState.Voting, members);
+
+    /// <summary>Reports the state of the local node together with the members that are reachable and voting.</summary>
+    private protected void SetView(NodeState state, params int[] members)
+    {
+        var mask = members.Aggregate(0u, (all, member) => all | 1u << member);
+        var epoch = Membership.Configuration.Epoch;
+        SendLocal(new LinksChanged(mask, Suspected: 0, mask, state, ClusterId, Full: 0, Store.Identity.Id, [], null, epoch));
+    }
+
+    /// <summary>Installs a membership on the node and notifies the actor under test, as the node's supervisor would.</summary>
+    private protected void Install(ConfigurationRecord membership)
+    {
+        FollowMembership(membership);
+        SendLocal(new RecordAdopted(membership, StoreOpened.Of(Store)));
+    }
+
+    /// <summary>Makes the fixture and its probes use a membership without notifying the actor under test.</summary>
+    private protected void FollowMembership(ConfigurationRecord membership) => _node = _node.Next(membership);
+
+    /// <summary>Returns the current members with one of them replaced by a new machine in the next epoch.</summary>
+    private protected Member[] MembersReplacing(int member)
+    {
+        Member[] members = [.. Membership.Configuration.Members];
+        members[member] = new Member("node4", 1000) { Since = Membership.Configuration.Epoch + 1 };
+        return members;
+    }
+
+    /// <summary>Advances virtual time in steps of one millisecond, so that every timer fires exactly when it is due.</summary>
+    private protected void Advance(int milliseconds)
+    {
+        for (var i = 0; i < milliseconds; i++)
+            Time.Advance(TimeSpan.FromMilliseconds(1));
+    }
+
+    private protected static void ExpectNoMsgAt(params PeerProbe[] probes) => Array.ForEach(probes, p => p.ExpectNoMsg());
+
+    private PeerProbe[] Probes(string name) => [.. Enumerable.Range(0, MemberCount).Select(i => Probe($"{name}{i}"))];
+
+    private PeerProbe Probe(string name) => new(CreateTestProbe(name), Decode);
+
+    private object Decode(object message) =>
+        message is not Frame frame ? message
+        : _node.TryDecode(frame, out var decoded) ? decoded
+        : throw new InvalidOperationException($"The frame is not a valid message of epoch {Membership.Configuration.Epoch}.");
+}

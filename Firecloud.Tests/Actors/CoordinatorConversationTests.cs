@@ -1,0 +1,399 @@
+using Akka.Actor;
+using Firecloud.Actors.Coordinator;
+using Firecloud.Protocol;
+using Firecloud.Tests.Protocol;
+using Xunit;
+using Xunit.Abstractions;
+using Record = Firecloud.Protocol.Record;
+
+namespace Firecloud.Tests.Actors;
+
+/// <summary>The messages that a coordinator exchanges with replicas and clients (docs/protocol.md, sections 4 to 6).</summary>
+public sealed class CoordinatorConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
+{
+    private static readonly Ballot MasterBallot = Make.Ballot(round: 5, node: Master);
+    private static readonly Record OldRecord = Make.Written(new EntryVersion(MasterBallot, 1), "old");
+    private static readonly Record NewRecord = Make.Written(new EntryVersion(MasterBallot, 2), "new");
+
+    [Fact]
+    public void Write_completes_when_the_master_and_one_other_member_have_accepted()
+    {
+        StartCoordinator(Master);
+
+        Submit(Make.Put("v"));
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        Assert.Equal("v", Make.Text(accept.Record!.Value));
+        Client.ExpectNoMsg();
+
+        RespondOk(accept, from: [Master]); // 2 of 3 votes
+        Client.ExpectNoMsg();
+
+        RespondOk(accept, from: [2]); // 3 of 3 votes
+        Assert.Equal(accept.Record.Version, ExpectResult(ResultKind.Done).Version);
+    }
+
+    [Fact]
+    public void Write_needs_all_three_other_members_when_the_master_has_not_accepted()
+    {
+        StartCoordinator(Master);
+
+        Submit(Make.Put("v"));
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+
+        RespondOk(accept, from: [1, 2]); // 2 of 3 votes
+        Client.ExpectNoMsg();
+
+        RespondOk(accept, from: [3]); // 3 of 3 votes
+        ExpectResult(ResultKind.Done);
+    }
+
+    [Fact]
+    public void Write_counts_a_duplicated_response_once()
+    {
+        StartCoordinator(Master);
+
+        Submit(Make.Put("v"));
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+
+        RespondOk(accept, from: [1, 1, 1]);
+        Client.ExpectNoMsg();
+    }
+
+    [Fact]
+    public void Read_at_a_non_owner_contacts_the_smallest_quorum()
+    {
+        StartCoordinator(1);
+
+        Submit(Operation.Get);
+        var read = ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+
+        RespondWith(NewRecord, read, from: [1]);
+        Client.ExpectNoMsg();
+
+        RespondWith(NewRecord, read, from: [Master]);
+        Assert.Equal("new", Make.Text(ExpectResult(ResultKind.Done).Value));
+    }
+
+    [Fact]
+    public void Read_is_hedged_to_the_other_members_when_the_master_is_late()
+    {
+        StartCoordinator(1);
+        Submit(Operation.Get);
+        var read = ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+        RespondWith(NewRecord, read, from: [1]);
+
+        Advance(milliseconds: 5);
+        Assert.Equal(read, ExpectRequest(ReplicaAsk.Read, at: [2, 3]));
+
+        RespondWith(NewRecord, read, from: [2]);
+        Client.ExpectNoMsg();
+
+        RespondWith(NewRecord, read, from: [3]);
+        Assert.Equal("new", Make.Text(ExpectResult(ResultKind.Done).Value));
+    }
+
+    [Fact]
+    public void Read_waits_until_a_quorum_has_the_newest_version_and_repairs_the_stale_replica()
+    {
+        StartCoordinator(1);
+        Submit(Operation.Get);
+        var read = ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+
+        // A quorum has responded, but the newest version has only two votes and might not be chosen.
+        RespondWith(OldRecord, read, from: [1]);
+        RespondWith(NewRecord, read, from: [Master]);
+        Client.ExpectNoMsg();
+        ExpectRequest(ReplicaAsk.Read, at: [2, 3]);
+
+        RespondWith(NewRecord, read, from: [2]);
+        Assert.Equal("new", Make.Text(ExpectResult(ResultKind.Done).Value));
+        Assert.Equal(NewRecord.Version, ExpectRequest(ReplicaAsk.Repair, at: [1]).Record!.Version);
+    }
+
+    [Fact]
+    public void Read_at_the_owner_returns_the_cached_value_after_a_quorum_has_confirmed_the_ballot()
+    {
+        StartCoordinator(Master);
+        Submit(Make.Put("v"));
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        RespondOk(accept, from: [0, 1, 2, 3]);
+        ExpectResult(ResultKind.Done);
+
+        Submit(Operation.Get);
+        var confirm = ExpectRequest(ReplicaAsk.Confirm, at: [Master, 1]);
+        Assert.Equal(accept.Ballot, confirm.Ballot);
+
+        RespondOk(confirm, from: [Master]);
+        Client.ExpectNoMsg();
+
+        RespondOk(confirm, from: [1]);
+        Assert.Equal("v", Make.Text(ExpectResult(ResultKind.Done).Value));
+    }
+
+    [Fact]
+    public void Takeover_uses_a_higher_ballot_when_the_owner_becomes_unreachable()
+    {
+        StartCoordinator(1);
+        AnnounceMasterAsOwner();
+        Submit(Make.Put("v"));
+        ExpectForwardedRequest(at: Master);
+        ExpectNoMsgAt(Replicas);
+
+        // There is no election. The first request that carries the higher ballot is the takeover.
+        SetReachable(1, 2, 3);
+        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [1, 2, 3]);
+        Assert.Equal((MasterBallot.Round + 1, 1), (lookup.Ballot.Round, lookup.Ballot.Node));
+
+        RespondWith(Record.None, lookup, from: [1, 2, 3]);
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        Assert.Equal(lookup.Ballot, accept.Ballot);
+
+        RespondOk(accept, from: [1, 2, 3]);
+        ExpectResult(ResultKind.Done);
+    }
+
+    [Fact]
+    public void Takeover_completes_the_previous_owners_write_instead_of_applying_it_again()
+    {
+        StartCoordinator(1);
+        AnnounceMasterAsOwner();
+        Submit(Operation.Increment(1));
+        var request = ExpectForwardedRequest(at: Master);
+
+        // The master applies the increment, and its Accept reaches only member 2 before the master fails.
+        var incremented = Record.None.After(new EntryVersion(MasterBallot, 1), request.Id, request.Operation.Decide(Record.None));
+        SetReachable(1, 2, 3);
+        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [1, 2, 3]);
+        RespondWith(Record.None, lookup, from: [1, 3]);
+        RespondWith(incremented, lookup, from: [2]);
+
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        Assert.Equal(("1", lookup.Ballot), (Make.Text(accept.Record!.Value), accept.Ballot));
+        Client.ExpectNoMsg();
+
+        RespondOk(accept, from: [1, 2, 3]);
+        Assert.Equal(1, ExpectResult(ResultKind.Done).Number);
+        ExpectNoMsgAt(Replicas);
+    }
+
+    [Fact]
+    public void Owner_retries_under_a_higher_ballot_when_a_replica_rejects_its_ballot()
+    {
+        StartCoordinator(Master);
+        Submit(Make.Put("v"));
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+
+        var promised = Make.Ballot(round: 7, node: 2);
+        Respond(accept, ReplicaAnswerItem.Refused(accept.Round, promised), from: [1]);
+        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [Master, 1]);
+        Assert.True(lookup.Ballot > promised);
+
+        // The owner has abandoned the first ballot, so late votes for it no longer count.
+        RespondOk(accept, from: [Master, 3]);
+        Client.ExpectNoMsg();
+    }
+
+    [Fact]
+    public void Accept_is_retransmitted_to_the_members_that_have_not_responded()
+    {
+        StartCoordinator(Master);
+        Submit(Make.Put("v"));
+        var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+        RespondOk(accept, from: [Master]);
+
+        Advance(milliseconds: 499); // coordinator.resend-after is 500 ms.
+        ExpectNoMsgAt(Replicas);
+
+        Advance(milliseconds: 1);
+        var retransmitted = ExpectRequest(ReplicaAsk.Accept, at: [1, 2, 3]);
+        Assert.Equal(accept.Record!.Version, retransmitted.Record!.Version);
+
+        RespondOk(retransmitted, from: [3]);
+        ExpectResult(ResultKind.Done);
+    }
+
+    [Fact]
+    public void Forwarded_request_is_retried_with_the_same_id_when_the_owner_does_not_respond()
+    {
+        StartCoordinator(1);
+        AnnounceMasterAsOwner();
+        Submit(Make.Put("v"));
+        var first = ExpectForwardedRequest(at: Master);
+
+        Advance(milliseconds: 1499); // gateway.attempt-timeout is 1500 ms.
+        Coordinators[Master].ExpectNoMsg();
+
+        Advance(milliseconds: 51); // The timeout has up to 20 ms of jitter and is checked every 50 ms.
+        var second = ExpectForwardedRequest(at: Master);
+        Assert.Equal((first.Id, 2), (second.Id, second.Attempt));
+
+        var done = new Reply
+        {
+            Id = second.Id,
+            Attempt = second.Attempt,
+            Status = ReplyStatus.Done,
+            Outcome = Outcome.Applied,
+        };
+        SendRemote(new ReplyBatch(Master, [done]), Coordinators[Master]);
+        ExpectResult(ResultKind.Done);
+    }
+
+    [Fact]
+    public void Duplicate_request_returns_the_recorded_result_and_is_not_applied_again()
+    {
+        StartCoordinator(Master);
+
+        // A remote client must name the owner's ballot in its first attempt. The first response tells the client that ballot.
+        var increment = Make.Request(number: 1, Operation.Increment(1));
+        SendRemote(new RequestBatch(increment.Id.Client, Serial: 1, [increment]), Client);
+        increment = increment with { Named = ExpectReply(ReplyStatus.OtherBallot).Ballot };
+
+        SendRemote(new RequestBatch(increment.Id.Client, Serial: 2, [increment]), Client);
+        RespondWith(Record.None, ExpectRequest(ReplicaAsk.Lookup, at: [Master, 1]), from: [Master, 1]);
+        RespondOk(ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]), from: [0, 1, 2, 3]);
+        Assert.Equal(1, ExpectReply(ReplyStatus.Done).Number);
+
+        // The response is lost and the client retries. The owner only confirms its ballot and sends no second Accept.
+        SendRemote(new RequestBatch(increment.Id.Client, Serial: 3, [increment with { Attempt = 2 }]), Client);
+        RespondOk(ExpectRequest(ReplicaAsk.Confirm, at: [Master, 2]), from: [Master, 2]);
+        Assert.Equal(1, ExpectReply(ReplyStatus.Done).Number);
+        ExpectNoMsgAt(Replicas);
+    }
+
+    [Fact]
+    public void Timeout_is_unknown_for_a_write_that_was_sent_to_the_replicas()
+    {
+        StartCoordinator(Master);
+        Submit(Make.Put("v"), timeoutMs: 200);
+        ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+
+        Advance(milliseconds: 199);
+        Client.ExpectNoMsg();
+
+        Advance(milliseconds: 1);
+        ExpectResult(ResultKind.Unknown);
+    }
+
+    [Fact]
+    public void Timeout_is_refused_for_a_write_that_was_never_sent()
+    {
+        StartCoordinator(1);
+        SetReachable(1, 2);
+        Submit(Make.Put("v"), timeoutMs: 200);
+
+        Advance(milliseconds: 199);
+        Client.ExpectNoMsg();
+
+        Advance(milliseconds: 1);
+        Assert.Equal(RefusalReason.TimedOut, ExpectResult(ResultKind.Refused).Reason);
+        ExpectNoMsgAt([.. Replicas, .. Coordinators]);
+    }
+
+    [Fact]
+    public void Timeout_is_refused_for_a_read_because_a_read_has_no_effect()
+    {
+        StartCoordinator(1);
+        Submit(Operation.Get, timeoutMs: 200);
+        ExpectRequest(ReplicaAsk.Read, at: [Master, 1]);
+
+        Advance(milliseconds: 200);
+        Assert.Equal(RefusalReason.TimedOut, ExpectResult(ResultKind.Refused).Reason);
+    }
+
+    [Fact]
+    public void Write_is_refused_before_its_timeout_when_only_two_non_master_members_are_reachable()
+    {
+        StartCoordinator(1);
+        SetReachable(1, 2);
+        Submit(Make.Put("v"), timeoutMs: 5000);
+
+        Advance(milliseconds: 299); // gateway.quorum-grace is 300 ms.
+        Client.ExpectNoMsg();
+
+        Advance(milliseconds: 1);
+        var result = ExpectResult(ResultKind.Refused);
+        Assert.Equal((RefusalReason.NoQuorum, 2, 3), (result.Reason, result.VotesReachable, result.VotesNeeded));
+        ExpectNoMsgAt([.. Replicas, .. Coordinators]);
+    }
+
+    [Fact]
+    public void Membership_change_restarts_a_pending_write_and_discards_votes_of_the_old_epoch()
+    {
+        StartCoordinator(Master);
+        Submit(Make.Put("v"));
+        var oldAccept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
+
+        Install(Membership.Next(MembersReplacing(3), [2, 1, 1, 1]));
+        var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [Master, 1]);
+        Assert.Equal((1u, 2u), (oldAccept.Ballot.Epoch, lookup.Ballot.Epoch));
+
+        RespondOk(oldAccept, from: [0, 1, 2, 3]);
+        Client.ExpectNoMsg();
+
+        // The Lookup finds the first attempt on a quorum of the new epoch, so the value is not written again.
+        RespondWith(oldAccept.Record!, lookup, from: [Master, 1]);
+        Assert.Equal(oldAccept.Record!.Version, ExpectResult(ResultKind.Done).Version);
+        ExpectNoMsgAt(Replicas);
+    }
+
+    private void StartCoordinator(int member) =>
+        Start<CoordinatorActor>(member, node => Props.Create(() => new CoordinatorActor(node)));
+
+    private void Submit(Operation operation, int timeoutMs = 5000) =>
+        SendLocal(new ClientRequest(operation, timeoutMs, Client.Ref));
+
+    private void AnnounceMasterAsOwner() =>
+        SendRemote(new AnnouncementBatch(Master, [new Announcement(0, MasterBallot, EntryVersion.None)]), Coordinators[Master]);
+
+    // Asserts that exactly the listed replicas received one request each, and that the requests are the same.
+    private ReplicaItem ExpectRequest(ReplicaAsk kind, int[] at)
+    {
+        ReplicaItem[] items = [.. at.Select(member => Assert.Single(Replicas[member].ExpectMsg<ReplicaRequest>().Items))];
+        Assert.All(items, item => Assert.Equal((kind, items[0].Round, items[0].Ballot), (item.Ask, item.Round, item.Ballot)));
+        ExpectNoMsgAt(Replicas);
+        return items[0];
+    }
+
+    private Request ExpectForwardedRequest(int at) => Assert.Single(Coordinators[at].ExpectMsg<RequestBatch>().Requests);
+
+    private OperationResult ExpectResult(ResultKind kind)
+    {
+        var result = Client.ExpectMsg<OperationResult>();
+        Assert.Equal(kind, result.Kind);
+        return result;
+    }
+
+    private Reply ExpectReply(ReplyStatus status)
+    {
+        var reply = Assert.Single(Client.ExpectMsg<ReplyBatch>().Replies);
+        Assert.Equal(status, reply.Status);
+        return reply;
+    }
+
+    private void RespondOk(ReplicaItem request, int[] from) =>
+        Respond(request, new ReplicaAnswerItem(ReplicaVerdict.Ok, request.Round), from);
+
+    private void RespondWith(Record record, ReplicaItem request, int[] from) =>
+        Respond(request, ReplicaAnswerItem.Held(request.Round, new StoredRecord(record, Heard: false), default), from);
+
+    // A replica responds in the epoch of the request. A Read has no ballot, so its response uses the current epoch.
+    private void Respond(ReplicaItem request, ReplicaAnswerItem item, int[] from)
+    {
+        var epoch = request.Ballot.IsNone ? Membership.Configuration.Epoch : request.Ballot.Epoch;
+        foreach (var member in from)
+        {
+            var response = new ReplicaAnswer(member, epoch, Boot, new Lives(MemberCount), [item]);
+            if (member == LocalMember)
+                SendLocal(response);
+            else
+                SendRemote(response, Replicas[member], epoch);
+        }
+    }
+
+    /// <summary>A request of a client on the local node, which delivers its result to a probe.</summary>
+    private sealed class ClientRequest(Operation operation, int timeoutMs, IActorRef client)
+        : PendingRequest(Make.Key, operation, timeoutMs)
+    {
+        public override void Complete(in OperationResult result) => client.Tell(result, ActorRefs.NoSender);
+    }
+}

@@ -1,0 +1,187 @@
+using Akka.Actor;
+using Firecloud.Actors.Master;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Protocol;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Actors;
+
+/// <summary>The messages with which a master actor changes the membership (docs/protocol.md, section 9).</summary>
+/// <remarks>
+/// The membership is the value of a reserved key. The actor reads and writes that key through the local coordinator, so every
+/// step of a change is a quorum read followed by a compare-and-set.
+/// </remarks>
+public sealed class MasterConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
+{
+    private static readonly MemberRequest ReplaceMember3 = new(MemberOrder.Replace, "node3:1000", "node4:1000");
+
+    // The value and the version of the membership key. The key does not exist before the first change.
+    private byte[]? _storedValue;
+    private EntryVersion _storedVersion;
+
+    [Fact]
+    public void Configuration_request_returns_the_members_and_their_votes()
+    {
+        StartMasterActor(1);
+
+        SendRemote(new ConfigurationRequest(), Client);
+
+        var reply = Client.ExpectMsg<ConfigurationReply>();
+        Assert.Equal(["node0:1000", "node1:1000", "node2:1000", "node3:1000"], reply.Members);
+        Assert.Equal([2, 1, 1, 1], reply.Votes);
+    }
+
+    [Fact]
+    public void Membership_change_commits_the_goal_then_the_next_epoch_then_the_completion()
+    {
+        StartMasterActor(Master);
+
+        // Step 1 records the goal. Neither the operator nor the other members are notified before a quorum has committed it.
+        SendLocal(ReplaceMember3, from: Client);
+        RespondToRead();
+        var (write, goal) = ExpectCompareAndSet();
+        Assert.Equal((1u, "node4:1000"), (goal.Configuration.Epoch, $"{goal.Goal!.Members[3]}"));
+        ExpectNoMsgAt([Client, .. Replicas, .. Links]);
+        Commit(write);
+        Assert.True(Client.ExpectMsg<AdminReply>().Done);
+        Install(ExpectBroadcast(goal));
+
+        // Step 2 starts epoch 2 with the new member.
+        RespondToRead();
+        (write, var replaced) = ExpectCompareAndSet();
+        Assert.Equal((2u, "node4:1000"), (replaced.Configuration.Epoch, $"{replaced.Configuration.Members[3]}"));
+        Commit(write);
+        Install(ExpectBroadcast(replaced));
+
+        // Step 3 clears the goal.
+        RespondToRead();
+        (write, var completed) = ExpectCompareAndSet();
+        Assert.False(completed.IsUnderWay);
+        Commit(write);
+        ExpectBroadcast(completed);
+    }
+
+    [Fact]
+    public void Membership_change_is_refused_when_a_concurrent_change_is_committed_first()
+    {
+        StartMasterActor(Master);
+        SendLocal(ReplaceMember3, from: Client);
+        RespondToRead();
+
+        ExpectCompareAndSet().Request.Complete(new OperationResult(ResultKind.Done) { Outcome = Outcome.NotMatched });
+
+        Assert.True(Client.ExpectMsg<AdminReply>() is { Done: false, IsUnknown: false });
+        ExpectNoMsgAt([.. Replicas, .. Links]);
+    }
+
+    [Fact]
+    public void Membership_change_is_unknown_and_not_broadcast_when_its_write_is_unknown()
+    {
+        StartMasterActor(Master);
+        SendLocal(ReplaceMember3, from: Client);
+        RespondToRead();
+
+        ExpectCompareAndSet().Request.Complete(OperationResult.Unknown("The write timed out."));
+
+        Assert.True(Client.ExpectMsg<AdminReply>() is { Done: false, IsUnknown: true });
+        ExpectNoMsgAt([.. Replicas, .. Links]);
+    }
+
+    [Fact]
+    public void Membership_change_is_refused_as_retryable_when_the_membership_cannot_be_read()
+    {
+        StartMasterActor(Master);
+        SendLocal(ReplaceMember3, from: Client);
+
+        ExpectRequest(OperationKind.Get).Complete(OperationResult.Refused(RefusalReason.NoQuorum, "There is no quorum."));
+
+        Assert.True(Client.ExpectMsg<AdminReply>() is { Done: false, IsRetryable: true });
+        Coordinators[LocalMember].ExpectNoMsg();
+    }
+
+    [Fact]
+    public void Next_member_takes_over_a_membership_change_when_the_master_becomes_unreachable()
+    {
+        StartMasterActor(1);
+        var goal = Membership.Configuration.With(MembersReplacing(Master), [2, 1, 1, 1], Membership.Configuration.Epoch);
+
+        // While the master is reachable, member 1 only reads the membership.
+        Install(Membership with { Goal = goal, Revision = 1 });
+        RespondToRead();
+        Advance(milliseconds: 1000);
+        Coordinators[LocalMember].ExpectNoMsg();
+
+        SetReachable(1, 2, 3);
+        Advance(milliseconds: 50); // The actor checks a change in progress every 50 ms.
+        RespondToRead();
+        var next = ExpectCompareAndSet().Proposed.Configuration;
+        Assert.Equal((2u, "node4:1000"), (next.Epoch, $"{next.Members[Master]}"));
+    }
+
+    [Fact]
+    public void Scan_request_after_a_vote_change_is_retransmitted_when_no_page_arrives()
+    {
+        StartMasterActor(Master);
+
+        // The votes have changed, so the actor scans the members for keys that only a quorum of the old votes holds.
+        Install(Membership.Next(Membership.Configuration.Members, [1, 1, 1, 1]));
+        SetReachable(0, 1, 2, 3);
+        RespondToRead();
+        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanQuestion>().Epoch));
+
+        Advance(milliseconds: 499);
+        ExpectNoMsgAt(Scans);
+
+        Advance(milliseconds: 1);
+        Assert.All(Scans, scans => Assert.Equal(2u, scans.ExpectMsg<ScanQuestion>().Epoch));
+    }
+
+    private void StartMasterActor(int member)
+    {
+        Start<MasterActor>(member, node => Props.Create(() => new MasterActor(node)));
+
+        // On its first tick, the master's actor checks for an unfinished change.
+        Advance(milliseconds: 1000);
+        if (member == Master)
+            RespondToRead();
+        Coordinators[LocalMember].ExpectNoMsg();
+    }
+
+    private PendingRequest ExpectRequest(OperationKind kind)
+    {
+        var request = Coordinators[LocalMember].ExpectMsg<PendingRequest>();
+        Assert.Equal((ConfigurationRecord.Key, kind), (request.Key, request.Operation.Kind));
+        return request;
+    }
+
+    private void RespondToRead() =>
+        ExpectRequest(OperationKind.Get)
+            .Complete(new OperationResult(ResultKind.Done) { Value = _storedValue, Version = _storedVersion });
+
+    // Asserts that the write is conditional on the version that the actor has read.
+    private (PendingRequest Request, ConfigurationRecord Proposed) ExpectCompareAndSet()
+    {
+        var request = ExpectRequest(OperationKind.CompareVersionAndSet);
+        Assert.Equal(_storedVersion, request.Operation.ExpectedVersion);
+        return (request, ConfigurationCodec.Decode(request.Operation.Value));
+    }
+
+    private void Commit(PendingRequest write)
+    {
+        (_storedValue, _storedVersion) = (write.Operation.Value, Make.Version(round: 1, _storedVersion.Sequence + 1));
+        write.Complete(new OperationResult(ResultKind.Done) { Outcome = Outcome.Applied, Version = _storedVersion });
+    }
+
+    // Asserts that the local replica and every other member received a membership, and returns that membership.
+    private ConfigurationRecord ExpectBroadcast(ConfigurationRecord membership)
+    {
+        foreach (var probe in Links.Where((_, member) => member != LocalMember).Append(Replicas[LocalMember]))
+        {
+            var received = probe.ExpectMsg<ConfigurationNews>().Record;
+            Assert.Equal(ConfigurationCodec.Encode(membership), ConfigurationCodec.Encode(received));
+        }
+        return membership;
+    }
+}

@@ -1,0 +1,218 @@
+using System.Reflection;
+using Akka.Actor;
+using Firecloud.Actors.Replica;
+using Firecloud.Actors.Shared;
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol;
+using Firecloud.Tests.Protocol;
+using Firecloud.Transport.Timing;
+using Xunit;
+using Xunit.Abstractions;
+using Record = Firecloud.Protocol.Record;
+
+namespace Firecloud.Tests.Actors;
+
+/// <summary>The messages that the replica of member 1 exchanges with coordinators (docs/protocol.md, section 4).</summary>
+public sealed class ReplicaConversationTests : ConversationTestKit
+{
+    private const int NewOwner = 2;
+
+    private static readonly Ballot MasterBallot = Make.Ballot(round: 1, node: Master);
+    private static readonly Ballot NewOwnerBallot = Make.Ballot(round: 2, node: NewOwner);
+
+    private readonly SyncControl _disk;
+
+    public ReplicaConversationTests(ITestOutputHelper output)
+        : base(output)
+    {
+        var store = DispatchProxy.Create<IOpenStore, SyncControl>();
+        _disk = (SyncControl)store;
+        _disk.Store = Store;
+        Func<IOpenStore> open = () => store;
+        Start<ReplicaActor>(member: 1, node => Props.Create(() => new ReplicaActor(node, open)));
+
+        // A replica that starts to vote reports its promises to the local coordinator.
+        Coordinators[LocalMember].ExpectMsg<Promises>();
+    }
+
+    [Fact]
+    public void Accept_is_acknowledged_only_after_the_store_has_synced()
+    {
+        var sync = _disk.DelayNextSync();
+
+        Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
+        Coordinators[Master].ExpectNoMsg();
+
+        sync.SetResult();
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+    }
+
+    [Fact]
+    public void Accept_is_never_acknowledged_when_the_sync_fails()
+    {
+        var sync = _disk.DelayNextSync();
+        Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
+
+        sync.SetException(new StoreFailedException("The disk has failed."));
+        Parent.ExpectMsg<StoreFailed>();
+
+        // The replica may have lost data, so it ignores later requests too.
+        Send(Read(), from: Master);
+        Coordinators[Master].ExpectNoMsg();
+    }
+
+    [Fact]
+    public void Read_returns_the_accepted_record_and_does_not_depose_the_owner()
+    {
+        Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+
+        Send(Read(), from: 3);
+        var record = ExpectResponse(ReplicaVerdict.Held, at: 3).Stored.Record;
+        Assert.Equal(("v", new EntryVersion(MasterBallot, 1)), (Make.Text(record.Value), record.Version));
+
+        Send(Confirm(MasterBallot), from: Master);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+    }
+
+    [Fact]
+    public void Takeover_returns_the_accepted_record_and_rejects_the_previous_owner_afterwards()
+    {
+        Send(Accept(MasterBallot, sequence: 1, "before"), from: Master);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+
+        Send(Lookup(NewOwnerBallot), from: NewOwner);
+        Assert.Equal("before", ExpectValue(at: NewOwner));
+
+        // Each rejection carries the promised ballot, from which the previous owner learns of the takeover.
+        Send(Accept(MasterBallot, sequence: 2, "after"), from: Master);
+        Assert.Equal(NewOwnerBallot, ExpectResponse(ReplicaVerdict.Refused, at: Master).Promised);
+        Send(Confirm(MasterBallot), from: Master);
+        Assert.Equal(NewOwnerBallot, ExpectResponse(ReplicaVerdict.Refused, at: Master).Promised);
+
+        Send(Read(), from: NewOwner);
+        Assert.Equal("before", ExpectValue(at: NewOwner));
+    }
+
+    [Fact]
+    public void Retransmitted_Accept_is_acknowledged_and_does_not_overwrite_a_newer_version()
+    {
+        var first = Accept(MasterBallot, sequence: 1, "first");
+        Send(first, from: Master);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+        Send(Accept(MasterBallot, sequence: 2, "second"), from: Master);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+
+        Send(first, from: Master);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+
+        Send(Read(), from: Master);
+        Assert.Equal("second", ExpectValue(at: Master));
+    }
+
+    [Fact]
+    public void Replica_does_not_respond_while_its_node_is_not_voting()
+    {
+        SetView(NodeState.Waiting, 0, 2, 3);
+
+        Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
+        Coordinators[Master].ExpectNoMsg();
+
+        SetView(NodeState.Voting, 0, 1, 2, 3);
+        Send(Read(), from: Master);
+        Assert.Null(ExpectValue(at: Master));
+    }
+
+    [Fact]
+    public void Expired_value_is_reported_to_the_owner_after_a_grace_period()
+    {
+        var record = new Record
+        {
+            Version = new EntryVersion(MasterBallot, 1),
+            Value = Make.Bytes("v"),
+            ExpiresAt = Time.UnixMs() + 2000,
+        };
+        Send(Item(ReplicaAsk.Accept, MasterBallot, record), from: Master);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+
+        Advance(milliseconds: 2999); // The grace period is 1000 ms.
+        Coordinators[Master].ExpectNoMsg();
+
+        Advance(milliseconds: 251); // The replica checks for expired values every 250 ms.
+        Assert.Equal([Make.Key], Coordinators[Master].ExpectMsg<RefreshRequest>().Expired);
+    }
+
+    [Fact]
+    public void Membership_change_is_installed_after_the_sync_and_ends_voting_in_the_old_epoch()
+    {
+        var next = Membership.Next(MembersReplacing(3), [2, 1, 1, 1]);
+        var sync = _disk.DelayNextSync();
+
+        SendLocal(new ConfigurationNews(next));
+        Parent.ExpectNoMsg();
+
+        sync.SetResult();
+        Assert.Equal(next, Parent.ExpectMsg<RecordAdopted>().Record);
+        FollowMembership(next);
+
+        Send(Accept(MasterBallot, sequence: 1, "epoch 1"), from: Master, epoch: 1);
+        Coordinators[Master].ExpectNoMsg();
+
+        Send(Accept(MasterBallot with { Epoch = 2 }, sequence: 2, "epoch 2"), from: Master, epoch: 2);
+        ExpectResponse(ReplicaVerdict.Ok, at: Master);
+    }
+
+    [Fact]
+    public void Membership_change_that_replaces_the_local_member_stops_the_replica_from_voting()
+    {
+        var next = Membership.Next(MembersReplacing(LocalMember), [2, 1, 1, 1]);
+
+        SendLocal(new ConfigurationNews(next));
+        Assert.Equal(next, Parent.ExpectMsg<Removed>().Record);
+
+        Send(Accept(MasterBallot with { Epoch = 2 }, sequence: 1, "v"), from: Master, epoch: 2);
+        Coordinators[Master].ExpectNoMsg();
+    }
+
+    private static ReplicaItem Accept(Ballot ballot, ulong sequence, string value) =>
+        Item(ReplicaAsk.Accept, ballot, Make.Written(new EntryVersion(ballot, sequence), value));
+
+    private static ReplicaItem Lookup(Ballot ballot) => Item(ReplicaAsk.Lookup, ballot);
+
+    private static ReplicaItem Confirm(Ballot ballot) => Item(ReplicaAsk.Confirm, ballot) with { Key = default };
+
+    private static ReplicaItem Read() => Item(ReplicaAsk.Read, Ballot.None);
+
+    private static ReplicaItem Item(ReplicaAsk kind, Ballot ballot, Record? record = null) =>
+        new(kind, Round: 1, Shard: 0, ballot, Make.Key, record);
+
+    private void Send(ReplicaItem item, int from, uint epoch = Configuration.FirstEpoch) =>
+        SendRemote(new ReplicaRequest(from, epoch, Boot, [item]), Coordinators[from], epoch);
+
+    private ReplicaAnswerItem ExpectResponse(ReplicaVerdict verdict, int at)
+    {
+        var item = Assert.Single(Coordinators[at].ExpectMsg<ReplicaAnswer>().Items);
+        Assert.Equal(verdict, item.Verdict);
+        return item;
+    }
+
+    private string? ExpectValue(int at) => Make.Text(ExpectResponse(ReplicaVerdict.Held, at).Stored.Record.Value);
+
+    /// <summary>Forwards every call to a store, and lets the test decide when and how a sync completes.</summary>
+    public class SyncControl : DispatchProxy
+    {
+        private TaskCompletionSource? _nextSync;
+
+        internal IOpenStore Store { get; set; } = null!;
+
+        internal TaskCompletionSource DelayNextSync() => _nextSync = new TaskCompletionSource();
+
+        protected override object? Invoke(MethodInfo? targetMethod, object?[]? args)
+        {
+            if (targetMethod!.Name != nameof(IOpenStore.SyncAsync) || _nextSync is not { } sync)
+                return targetMethod.Invoke(Store, args);
+            _nextSync = null;
+            return new ValueTask(sync.Task);
+        }
+    }
+}
