@@ -95,7 +95,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         StartMasterActor(Master);
         SendLocal(ReplaceMember3, from: Client);
 
-        ExpectRequest(OperationKind.Get).Complete(OperationResult.Refused(RefusalReason.NoQuorum, "There is no quorum."));
+        ExpectRequest(OperationKind.Get).Complete(OperationResult.Refused(RefusalReason.NoQuorum, "No quorum is reachable."));
 
         Assert.True(Client.ExpectMsg<AdminReply>() is { Done: false, IsRetryable: true });
         Coordinators[LocalMember].ExpectNoMsg();

@@ -53,7 +53,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         var sync = _disk.DelayNextSync();
         Send(Accept(MasterBallot, sequence: 1, "v"), from: Master);
 
-        sync.SetException(new StoreFailedException("The disk has failed."));
+        sync.SetException(new StoreFailedException("The test simulates a disk failure."));
         Parent.ExpectMsg<StoreFailed>();
 
         // The replica may have lost data, so it ignores later requests too.

@@ -8,37 +8,38 @@ namespace Firecloud.Tests.Cluster;
 [Trait("Needs", "nodes")]
 public sealed class ExpiryTests
 {
-    private static long WallMs => DateTimeOffset.UtcNow.ToUnixTimeMilliseconds();
-
     [Theory, InlineData(false), InlineData(true)]
-    public async Task A_value_is_there_until_its_time_and_what_nobody_reads_gives_its_space_back(bool onDisk)
+    public async Task Value_expires_exactly_at_its_expiry_time_and_unread_values_are_purged(bool onDisk)
     {
+        var clock = new ManualWallClock();
         await using var cluster = await TestCluster.StartAsync(
             settings: "firecloud.coordinator.drop-after = 0 ms",
-            onDisk: onDisk
+            onDisk: onDisk,
+            time: clock
         );
-        var at = WallMs + 700;
-        var put = Operation.Put("v"u8.ToArray()) with { ExpiresAt = at };
+        var expiresAt = clock.NowMs + 60_000;
+        var put = Operation.Put("v"u8.ToArray()) with { ExpiresAt = expiresAt };
         for (var i = 0; i < 20; i++)
             Assert.Equal(ResultKind.Done, (await cluster.RunAsync(i % 4, $"unread {i}", put)).Kind);
         Assert.Equal(ResultKind.Done, (await cluster.RunAsync(0, "read", put)).Kind);
-        for (var (node, gone) = (0, false); !gone; node = (node + 1) % 4)
-        {
-            var (began, result) = (WallMs, await cluster.RunAsync(node, "read", Operation.Get with { ReturnsExpiry = true }));
-            Assert.Equal(ResultKind.Done, result.Kind);
-            gone = result.Value is null;
-            // One machine, one clock: neither early nor late.
-            if (gone)
-                Assert.True(WallMs >= at, $"gone {at - WallMs} ms too early");
-            else
-                Assert.True(
-                    began < at && result.ExpiresAt == at,
-                    $"there when asked {began - at} ms after its time, until {result.ExpiresAt}"
-                );
-            await Task.Delay(5);
-        }
+
+        clock.NowMs = expiresAt - 1;
+        for (var node = 0; node < 4; node++)
+            Assert.Equal((ResultKind.Done, true, expiresAt), await ReadAsync(node));
+
+        clock.NowMs = expiresAt;
+        for (var node = 0; node < 4; node++)
+            Assert.Equal((ResultKind.Done, false, 0), await ReadAsync(node));
+
+        clock.NowMs = expiresAt + Expiries.GraceMs;
         for (var node = 0; node < 4; node++)
             await cluster.UntilAsync(node, s => s.Counters["keys"] == 0);
+
+        async Task<(ResultKind Kind, bool Exists, long ExpiresAt)> ReadAsync(int node)
+        {
+            var result = await cluster.RunAsync(node, "read", Operation.Get with { ReturnsExpiry = true });
+            return (result.Kind, result.Value is not null, result.ExpiresAt);
+        }
     }
 
     [Fact]

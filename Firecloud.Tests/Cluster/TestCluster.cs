@@ -6,6 +6,7 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol;
 using Firecloud.Transport;
+using Firecloud.Transport.Timing;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;
@@ -19,6 +20,7 @@ internal sealed class TestCluster : IAsyncDisposable
     private readonly string _settings;
     private readonly string? _folder;
     private bool _ownsFolder;
+    private TimeProvider _time = TimeProvider.System;
     private readonly ActorSystem?[] _systems;
 
     private TestCluster(int[] votes, string settings, string? folder, string host, int spares)
@@ -61,18 +63,21 @@ internal sealed class TestCluster : IAsyncDisposable
     /// <param name="folder">In this one, below node-0, node-1, …; it stays.</param>
     /// <param name="host">How the members are named.</param>
     /// <param name="spares">Machines that may become members.</param>
+    /// <param name="time">The clock of all nodes, or null for the system clock.</param>
     public static async Task<TestCluster> StartAsync(
         int[]? votes = null,
         string settings = "",
         bool onDisk = false,
         string? folder = null,
         string host = "127.0.0.1",
-        int spares = 0
+        int spares = 0,
+        TimeProvider? time = null
     )
     {
         if (onDisk)
             folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
         var cluster = new TestCluster(votes ?? [2, 1, 1, 1], settings, folder, host, spares) { _ownsFolder = onDisk };
+        cluster._time = time ?? TimeProvider.System;
         for (var i = 0; i < cluster.Count; i++)
             cluster.StartNode(i);
         for (var i = 0; i < cluster.Count; i++)
@@ -100,6 +105,7 @@ internal sealed class TestCluster : IAsyncDisposable
     {
         var config = ConfigurationFactory.ParseString(_settings + $"\nfirecloud.node = {node}\n{changed}\n");
         var system = AkkaOverUdp.CreateSystem("firecloud", FirecloudNode.SystemConfig(config));
+        ((SleepingScheduler)system.Scheduler).Time = _time;
         _systems[node] = system;
         return FirecloudNode.Start(system);
     }

@@ -21,6 +21,19 @@ namespace Firecloud.Tests.Extensions;
 [Trait("Needs", "nodes")]
 public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
+    // These intervals only make Akka.Cluster converge sooner. The failure detector keeps its defaults, so that a busy machine
+    // does not cause false failures.
+    private const string FastConvergence = """
+        akka.cluster {
+          periodic-tasks-initial-delay = 100 ms
+          gossip-interval = 200 ms
+          leader-actions-interval = 200 ms
+          unreachable-nodes-reaper-interval = 200 ms
+          singleton-proxy.singleton-identification-interval = 200 ms
+          sharding.retry-interval = 200 ms
+        }
+        """;
+
     private static readonly FirecloudLeaseOption Option = new()
     {
         HeartbeatTimeout = TimeSpan.FromSeconds(3),
@@ -165,7 +178,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
     private static async Task UntilAsync(Func<Task<bool>> condition)
     {
         var clock = System.Diagnostics.Stopwatch.StartNew();
-        while (true)
+        for (; ; await Task.Delay(20))
         {
             try
             {
@@ -184,7 +197,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         LeaseProvider.Get(host.Services.GetRequiredService<ActorSystem>()).GetLease("test", FirecloudLease.ConfigPath, owner);
 
     private AkkaConfigurationBuilder Default(AkkaConfigurationBuilder builder) =>
-        builder.WithFirecloud([fixture.Cluster.NameOf(0)], lease: Option);
+        builder.WithFirecloud([fixture.Cluster.NameOf(0)], lease: Option).AddHocon(FastConvergence, HoconAddMode.Prepend);
 
     private async Task<IHost> StartAsync(string name, Func<AkkaConfigurationBuilder, AkkaConfigurationBuilder>? configure = null)
     {
