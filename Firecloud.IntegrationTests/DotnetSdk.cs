@@ -21,7 +21,7 @@ internal static class DotnetSdk
         return Command.RunAsync(info, patience: Timeout);
     }
 
-    /// <summary>Runs a command that builds, packs or publishes projects of the solution. Such commands run one at a time.</summary>
+    /// <summary>Runs a command that builds or publishes projects of the solution. Such commands run one at a time.</summary>
     public static async Task<Finished> RunInRepositoryAsync(ProcessStartInfo info)
     {
         info.WorkingDirectory = Command.Root;

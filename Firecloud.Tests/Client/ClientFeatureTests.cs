@@ -9,7 +9,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-[Trait("Needs", "nodes")]
+[Collection("Exclusive")]
 public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private readonly FirecloudClient _client = fixture.Remote;

@@ -5,7 +5,7 @@ using Xunit.Abstractions;
 namespace Firecloud.Tests.Cluster;
 
 /// <summary>What a put leaves for the garbage collectors of all nodes and of its client, together.</summary>
-[Trait("Needs", "nodes")]
+[Collection("Exclusive")]
 public sealed class AllocationBudgetTests(ITestOutputHelper output)
 {
     private const int Callers = 64;

@@ -78,7 +78,6 @@ public class DamageTests(ITestOutputHelper output)
     [Fact]
     public async Task A_folder_that_is_taken_away_from_a_running_node_is_a_failed_store_and_no_bug()
     {
-        Environment.ExitCode = 0; // another test may have left one
         await using var cluster = await TestCluster.StartAsync(onDisk: true);
         cluster.Wipe(Node);
         await cluster.UntilAsync(Node, s => s.State == "failed");
@@ -87,7 +86,7 @@ public class DamageTests(ITestOutputHelper output)
             (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Why,
             StringComparison.Ordinal
         );
-        Assert.Equal(0, Environment.ExitCode);
+        Assert.Null(Akka.Actor.CoordinatedShutdown.Get(cluster.System(Node)).ShutdownReason);
         Assert.Equal(ResultKind.Done, (await cluster.PutAsync(Node, "key", "value")).Kind); // by the others
     }
 
