@@ -74,10 +74,7 @@ internal sealed class LeafJournal
     {
         foreach (var (key, value) in folder.Scan(RocksLayout.KeyOf(RocksTable.Leaf)))
         {
-            // Before format 3 it named no batch.
-            var (state, batch) = folder.Parse(key, value, members, shards, (ref r) =>
-                (ReadState(ref r), r.AtEnd ? 0 : r.Varint())
-            );
+            var (state, batch) = folder.Parse(key, value, members, shards, (ref r) => (ReadState(ref r), r.Varint()));
             var at = RocksLayout.ShardOf(key) * HashTree.Leaves + key[^1];
             if (!IsPlace(at))
                 throw RocksErrors.OfUnknown($"A leaf of shard {RocksLayout.ShardOf(key)}", $"there are {shards} shards.");

@@ -32,6 +32,7 @@ internal sealed class RocksFolder : IDisposable
         _batch = new RocksBatch(Votes.MaxMembers, options.Shards);
         Leaves = new LeafJournal(options.Shards, options.LeafRows, options.LeavesPerRow);
         (_folder, _writeBuffer, _leftoversAfter) = (options.Folder, options.OwnWriteBufferBytes, options.FlushLeftoversAfter);
+        CheckFormatBeforeOpening(options);
         var mark = StoreFolder.Prepare(_folder, isReadOnly);
         try
         {
@@ -278,6 +279,37 @@ internal sealed class RocksFolder : IDisposable
             : $"{table}{shard}, key \"{Encoding.UTF8.GetString(name)}\" ({Convert.ToHexString(name)}), in {_folder}";
     }
 
+    // Opening a database for writing rewrites its log and manifest. The format is therefore checked through a read-only handle
+    // first, so that an unsupported directory stays byte for byte as the other version of the program left it.
+    private void CheckFormatBeforeOpening(RocksStoreOptions options)
+    {
+        if (!StoreFolder.HasDatabase(_folder))
+            return;
+        try
+        {
+            using var db = RocksDb.OpenReadOnly(RocksTuning.Options(options, mayBeNew: false), _folder, false);
+            var key = RocksLayout.KeyOf(RocksTable.Header);
+            if (db.Get(key) is { } value)
+                CheckFormat(RocksLayout.ReadHeader(RocksLayout.Open(key, value)));
+        }
+        catch (Exception e) when (e is RocksDbException or MalformedBytesException)
+        {
+            // The regular open reports the error. Only that open can distinguish corruption from concurrent writes by another
+            // process, because a read-only handle does not take the directory's lock.
+        }
+    }
+
+    private void CheckFormat(RocksHeader header)
+    {
+        if (header.Format == RocksLayout.Format)
+            return;
+        throw new StoreRefusedException(
+            $"The data directory {_folder} has storage format {header.Format}, but this program supports only format "
+                + $"{RocksLayout.Format}. Run the version of Firecloud that wrote the directory. Alternatively, move the "
+                + "directory aside so that the node recovers from the other members, or restore a backup into a new cluster."
+        );
+    }
+
     // Every store has the file, so a database without one is another program's, or lost it.
     private SyncedMark CheckMark(SyncedMark? mark)
     {
@@ -339,12 +371,7 @@ internal sealed class RocksFolder : IDisposable
 
     private void CheckHeader(RocksHeader kept, RocksHeader mine)
     {
-        if (kept.Format > RocksLayout.Format)
-        {
-            throw Refused(
-                $"has format {kept.Format}, this program knows formats up to {RocksLayout.Format}. Use a newer program."
-            );
-        }
+        CheckFormat(kept);
         if (kept.Member != mine.Member)
             throw Refused($"belongs to member {kept.Member}, this is member {mine.Member}.");
         if (kept.Shards != mine.Shards)

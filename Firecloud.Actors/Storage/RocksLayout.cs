@@ -33,11 +33,8 @@ internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOn
 
 internal static class RocksLayout
 {
-    /// <summary>The format that is written, and the newest that is read.</summary>
+    /// <summary>The storage format. A data directory of any other format is refused.</summary>
     public const ulong Format = 5;
-
-    /// <summary>The first format whose records all lie at or below their shard's promise.</summary>
-    public const ulong FormatOfPromisedRecords = 4;
 
     public const int PrefixLength = 6;
     public const int ExpiryPrefixLength = 14;
@@ -141,18 +138,17 @@ internal static class RocksLayout
         writer.Varint((ulong)header.Identity.Founders.Count);
         foreach (var founder in header.Identity.Founders)
             writer.Fixed64(founder);
-        // Only who came later has it, so that programs that don't know it read the others.
         if (cameLater)
             writer.Varint(header.Identity.Since);
         return writer;
     }
 
-    /// <summary>Reads a header; of a newer format only that.</summary>
+    /// <summary>Reads a header. If the format is unsupported, only the format number is read.</summary>
     public static RocksHeader ReadHeader(ReadOnlySpan<byte> rest)
     {
         var reader = new ByteReader(rest, 0, 0);
         var format = reader.Varint();
-        if (format > Format)
+        if (format != Format)
             return new RocksHeader(format, 0, 0, [], new StoreIdentity(0));
         var (member, shards) = (reader.Number(), reader.Number());
         var votes = new int[reader.Count(1)];

@@ -68,8 +68,6 @@ internal sealed class RocksRecordStore : IOpenStore
                         : $"began with an empty folder, {_name}"
                 );
             _lives = Load();
-            if (_header.Format < RocksLayout.Format)
-                _header = RocksUpgrade.Run(_folder, options.Votes.Count, _promised);
             _thread = new SyncThread();
         }
         catch

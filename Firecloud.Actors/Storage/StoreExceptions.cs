@@ -1,9 +1,9 @@
 namespace Firecloud.Actors.Storage;
 
 /// <summary>
-/// A folder that may not be used as this member's store, though nothing says that its data is damaged: in use, foreign, of
-/// another member or a newer format, without permission, or the disk fails. The operator must act; the message names the folder,
-/// the value and what to do.
+/// The data directory cannot be used, although its data is not known to be corrupt. It is in use, belongs to another program or
+/// member, has an unsupported format, is not accessible, or is on a failing disk.
+/// The message names the directory, the cause and the remedy.
 /// </summary>
 public sealed class StoreRefusedException : Exception
 {

@@ -185,6 +185,13 @@ public sealed class BackupFileTests : IDisposable
     }
 
     [Fact]
+    public void Every_backup_format_has_a_golden_file() =>
+        Assert.Equal(
+            Enumerable.Range(1, (int)BackupFormat.Format),
+            new[] { Format1, Format2 }.Select(hex => BinaryPrimitives.ReadInt32LittleEndian(Convert.FromHexString(hex).AsSpan(8)))
+        );
+
+    [Fact]
     public void BackupWriter_writes_the_golden_file_of_the_current_format() =>
         Assert.Equal(Format2, Convert.ToHexString(File.ReadAllBytes(Write(GoldenRecords(30_000)))));
 

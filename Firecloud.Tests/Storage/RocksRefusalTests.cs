@@ -1,4 +1,5 @@
 // RocksRefusalTests.cs - a folder that is not this member's store is refused with a sentence, and not changed.
+using System.Security.Cryptography;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Firecloud.Tests.Protocol;
@@ -55,54 +56,33 @@ public sealed class RocksRefusalTests : IDisposable
         Assert.False(Directory.Exists(_bench.Folder + ".unfinished"));
     }
 
-    [Fact]
-    public void A_newer_format_is_refused()
+    [Theory]
+    [InlineData(1)]
+    [InlineData(RocksLayout.Format - 1)]
+    [InlineData(RocksLayout.Format + 1)]
+    public void Store_refuses_an_unsupported_format_and_leaves_the_directory_unmodified(ulong format)
     {
         _bench.Open().Dispose();
         var key = RocksLayout.KeyOf(RocksTable.Header);
-        _bench.Change(db =>
-            db.Put(key, RocksLayout.Seal(key, RocksLayout.Header(new RocksHeader(6, 1, 4, [2, 1, 1, 1], new StoreIdentity(1)))))
+        var header = new ByteWriter(0, 0);
+        header.Varint(format);
+        header.Text("The rest of the header has an unknown layout.");
+        _bench.Change(db => db.Put(key, RocksLayout.Seal(key, header)));
+        // Another format may also lay out this file differently. That must not be mistaken for corruption.
+        File.WriteAllText(Path.Combine(_bench.Folder, SyncedMark.Name), "unknown layout");
+        var before = DescribeFiles();
+
+        var error = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrBeginAnew(_bench.Options));
+        var doctorError = Assert.Throws<StoreRefusedException>(() => RocksFolder.Inspect(_bench.Options));
+
+        Assert.Equal(
+            $"The data directory {_bench.Folder} has storage format {format}, but this program supports only format 5. "
+                + "Run the version of Firecloud that wrote the directory. Alternatively, move the directory aside so that the "
+                + "node recovers from the other members, or restore a backup into a new cluster.",
+            error.Message
         );
-        Refused(_bench.Options, "format 6", "up to 5");
-    }
-
-    [Fact]
-    public void An_older_format_is_opened_and_refused_by_its_own_program_from_then_on()
-    {
-        _bench.Open().Dispose();
-        var key = RocksLayout.KeyOf(RocksTable.Header);
-        var old = new RocksHeader(1, 1, 4, [2, 1, 1, 1], new StoreIdentity(7));
-        _bench.Change(db => db.Put(key, RocksLayout.Seal(key, RocksLayout.Header(old))));
-        using (var store = _bench.Open())
-            Assert.Equal(7ul, store.Identity.Id);
-        _bench.Change(db => Assert.Equal(5ul, RocksLayout.ReadHeader(RocksLayout.Open(key, db.Get(key))).Format));
-    }
-
-    [Fact]
-    public async Task A_store_of_an_older_format_promises_the_ballots_of_its_records()
-    {
-        var (key, shard) = (StoreFixture.KeyOf(1), StoreFixture.ShardOf(StoreFixture.KeyOf(1)));
-        using (var store = _bench.Open())
-        {
-            StoreFixture.Put(store, key, Make.Written(Make.Version(7, 1), "heard above the promise"), heard: true);
-            await store.SyncAsync();
-        }
-        var header = RocksLayout.KeyOf(RocksTable.Header);
-        var promised = RocksLayout.KeyOf(RocksTable.Promised, shard);
-        _bench.Change(db =>
-        {
-            var old = RocksLayout.ReadHeader(RocksLayout.Open(header, db.Get(header))) with { Format = 3 };
-            db.Put(header, RocksLayout.Seal(header, RocksLayout.Header(old)));
-            db.Put(promised, RocksLayout.Seal(promised, RocksLayout.Ballot(4, Make.Ballot(2))));
-        });
-        _bench.Open().Dispose();
-        _bench.Change(db =>
-        {
-            Assert.Equal(RocksLayout.Format, RocksLayout.ReadHeader(RocksLayout.Open(header, db.Get(header))).Format);
-            Assert.Equal(Make.Ballot(7), new ByteReader(RocksLayout.Open(promised, db.Get(promised)), 4, 4).Ballot());
-        });
-        using var again = _bench.Open();
-        Assert.Equal(Make.Ballot(7), again.GetPromised(shard));
+        Assert.Equal(error.Message, doctorError.Message);
+        Assert.Equal(before, DescribeFiles());
     }
 
     [Fact]
@@ -152,6 +132,15 @@ public sealed class RocksRefusalTests : IDisposable
     [Fact]
     public void Too_little_memory_is_refused() =>
         Assert.Throws<ArgumentOutOfRangeException>(() => _bench.Options with { BlockCacheBytes = 1000 });
+
+    // The listing starts at the parent directory, so that it also detects a store that was moved aside.
+    private string[] DescribeFiles() =>
+        [
+            .. Directory
+                .GetFiles(Path.GetDirectoryName(_bench.Folder)!, "*", SearchOption.AllDirectories)
+                .Order(StringComparer.Ordinal)
+                .Select(f => $"{f} {File.GetLastWriteTimeUtc(f):O} {Convert.ToHexString(SHA256.HashData(File.ReadAllBytes(f)))}"),
+        ];
 
     private void RefusedAfterOpening(Func<RocksStoreOptions, RocksStoreOptions> change, params string[] words)
     {
