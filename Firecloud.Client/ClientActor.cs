@@ -394,8 +394,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         {
             foreach (var part in Batching.Cut(_gateway!.Take(member), 48 * 1024))
             {
-                var version = UdpTransport.PeerOf(Context.System, _nodes[member].Path.Address)?.Version;
-                var batch = new RequestBatch(_client, ++_serial, part).For(version);
+                var batch = new RequestBatch(_client, ++_serial, part);
                 new OutgoingFrame(_codec.EncodeToSpan(batch)).SendTo(_nodes[member], Self);
             }
         }

@@ -256,7 +256,10 @@ public partial class FolderRulesTests
     [Fact]
     public void The_wire_format_documents_every_kind_of_message()
     {
-        var document = File.ReadAllLines(Path.Combine(Root, "docs/wire-format.md"));
+        // The datagram section has its own kinds, with independent numbers.
+        var document = File.ReadLines(Path.Combine(Root, "docs/wire-format.md"))
+            .TakeWhile(l => l != "## Below Akka: the datagram")
+            .ToArray();
         foreach (var kind in Enum.GetValues<MessageKind>())
         {
             var listed =

@@ -12,8 +12,7 @@ namespace Firecloud.Transport;
 /// the members' secret, and where there are no secrets.</param>
 public sealed record PeerIdentity(Address Address, int Member, string? Client)
 {
-    /// <summary>The version of the protocol that it speaks: of the handshake, and of the messages that pass here. A higher one
-    /// knows all that lower ones do.</summary>
+    /// <summary>The negotiated protocol version: the highest version that both the peer and this process support.</summary>
     public byte Version { get; init; }
 
     /// <summary>In words.</summary>

@@ -1,5 +1,4 @@
 // PeerNews.cs - what becomes known of peers, for people (the log) and for actors (the system's event stream). Any thread.
-using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Event;
 
@@ -11,9 +10,6 @@ namespace Firecloud.Transport;
 /// <param name="settings">Who the members are.</param>
 internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSettings settings)
 {
-    private const int MaxOldPeers = 1_024;
-
-    private readonly ConcurrentDictionary<string, bool> _oldPeers = new();
     private long _internalErrors;
     private long _suspicions;
     private volatile bool _isOver;
@@ -67,20 +63,6 @@ internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSetti
         else
             log.Info("F105 {0}", change.ToString());
         system.EventStream.Publish(change);
-    }
-
-    /// <summary>Says once per member, and per host of clients, that its sessions have no forward secrecy.</summary>
-    /// <param name="name">The peer, for people.</param>
-    /// <param name="once">What is named once only.</param>
-    public void OnOldPeer(string name, string once)
-    {
-        if (_oldPeers.Count >= MaxOldPeers || !_oldPeers.TryAdd(once, true))
-            return;
-        log.Warning(
-            "F107 {0} runs a version of Firecloud without forward secrecy; whoever records its "
-                + "datagrams and learns the secret later can read them. Bring it up to date",
-            name
-        );
     }
 
     public void OnInternalError(Exception cause, string where)

@@ -183,7 +183,7 @@ internal static class Secrets
         Weakness(secret) is not { } weakness
             ? secret
             : throw new ConfigurationException(
-                $"{name} has {secret.Length} characters and {weakness}. Make one with: firecloud new-secret, and bring it in as "
-                    + "docs/runbook.md, Secrets, says; before an upgrade, while all nodes still run the version before."
+                $"{name} has {secret.Length} characters and {weakness}. Make one with: firecloud new-secret. Then "
+                    + "roll it out as described in docs/runbook.md, Secrets."
             );
 }

@@ -119,9 +119,6 @@ public sealed record PeerStatistics(Address? Peer, string EndPoint)
     /// <summary>The client that it proved to be: its name in client-secrets; null for others.</summary>
     public string? Client { get; init; }
 
-    /// <summary>Whether who learns the secret later still can't read its datagrams.</summary>
-    public bool ForwardSecret { get; init; }
-
     /// <summary>Of a client: bytes that its session holds.</summary>
     public long HeldBytes { get; init; }
 

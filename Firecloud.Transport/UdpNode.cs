@@ -50,7 +50,8 @@ internal sealed class UdpNode
         Network = new RoutedNetwork(sender);
         _claim = new PeerClaim(settings, members: null);
         SetMembers(settings.Members);
-        Handshakes = new HandshakeDatagrams(settings, Boot, AkkaAddress.ToString(), Network);
+        Versions = VersionRange.Advertised(system.Settings.Config);
+        Handshakes = new HandshakeDatagrams(settings, Versions, Boot, AkkaAddress.ToString(), Network);
         if (settings.Ring is not null)
             ThreadPool.UnsafeQueueUserWorkItem(static _ => KeyPair.WarmUp(), null);
         _buffers = new KernelBuffers(_socket, log);
@@ -71,6 +72,9 @@ internal sealed class UdpNode
     }
 
     public UdpSettings Settings { get; }
+
+    /// <summary>The protocol versions that this process advertises in handshakes.</summary>
+    public VersionRange Versions { get; }
 
     public ILoggingAdapter Log { get; }
 

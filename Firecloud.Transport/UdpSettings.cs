@@ -79,7 +79,6 @@ internal sealed class UdpSettings
         RelayBytesPerSecond = Bytes("relay-rate", 0, 16L << 30);
         AllowInsecure = OnOff("allow-insecure");
         Ring = Secrets.Read(config, OnOff("derived-client-secret"));
-        HandshakeVersion = (byte)Whole("handshake-version", Hello.OldestVersion, Hello.CurrentVersion);
         ClientBufferBytes = Memory("client-buffers", 1 << 20, 1L << 40, AvailableMemory.Share(256 << 20, part: 4));
         MaxClientAssociations = (int)Whole("client-max-associations", 2, 10_000);
         ClientRights = new MessageRights(Strings("client-paths"), Integers("client-serializers"), []);
@@ -156,9 +155,6 @@ internal sealed class UdpSettings
 
     /// <summary>What peers may say that proved only a clients' secret.</summary>
     public MessageRights ClientRights { get; }
-
-    /// <summary>Which version of the handshake is spoken.</summary>
-    public byte HandshakeVersion { get; }
 
     /// <summary>Bytes that all clients hold together before each is held to its share.</summary>
     public long ClientBufferBytes { get; }

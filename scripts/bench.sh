@@ -41,7 +41,7 @@ case "$1" in
 esac
 if [[ "$1" == versions ]]; then
     [[ $# -ge 2 && "$2" != -* ]] || { echo "Name the commit to compare with: scripts/bench.sh versions COMMIT" >&2; exit 2; }
-    FIRECLOUD_DLL_BEFORE="$(older_build "$2" Release)/Firecloud.Host.dll"
+    FIRECLOUD_DLL_BEFORE="$(older_build "$2")/Firecloud.Host.dll"
     export FIRECLOUD_DLL_BEFORE
     shift 2
     set -- versions "$@"

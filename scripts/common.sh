@@ -66,21 +66,16 @@ build_ready() {
 
 # Prints the folder with Firecloud.Host of another commit; builds it there where it is missing.
 older_build() {
-    local commit older folder kind="${2,,}"
-    if [[ "$2" == Release ]]; then kind=ready; fi
+    local commit older folder
     commit="$(git -C "$root" rev-parse --short=12 --verify --quiet "$1^{commit}")" \
         || fail "There is no commit $1 here; a shallow clone lacks it: git fetch --unshallow."
-    older="$root/.firecloud/older/$commit-$kind"
+    older="$root/.firecloud/older/$commit-ready"
     if [[ ! -f "$older/Firecloud.Host.dll" ]]; then
         need_sdk
         # Beside the repository, so that nothing of its settings is used; a build that was cut short leaves nothing under the name.
         folder="$(mktemp -d)"
         git -C "$root" archive "$commit" | tar -x -C "$folder"
-        if [[ "$2" == Release ]]; then
-            build_ready "$folder/Firecloud.Host" "$folder/out" >&2 || true
-        else
-            dotnet build "$folder/Firecloud.Host" -c "$2" -v q --nologo -p:RunAnalyzers=false -o "$folder/out" < /dev/null >&2 || true
-        fi
+        build_ready "$folder/Firecloud.Host" "$folder/out" >&2 || true
         if [[ ! -f "$folder/out/Firecloud.Host.dll" ]]; then
             rm -rf "$folder"
             fail "Commit $commit can't be built here."

@@ -77,13 +77,6 @@ need_namespaces() {
     say "iproute2 or iptables is missing and could not be installed here: the tests of the lab will be skipped."
 }
 
-# A rolling upgrade needs a build of an older version.
-need_older() {
-    FIRECLOUD_OLDER="$(scripts/upgrade.sh --build 2> "$results/older")" && export FIRECLOUD_OLDER && return
-    tail -n 3 "$results/older"
-    say "The older version could not be built here: the test of a rolling upgrade will be skipped."
-}
-
 # The form of the code is CSharpier's. What it would change counts as one failure.
 check_form() {
     local log="$results/form"
@@ -140,7 +133,6 @@ if [[ -z "$fast" ]]; then
     need_containers
     need_native
     need_namespaces
-    need_older
 fi
 say "Building …"
 if ! dotnet build Firecloud.sln -c Release -v q --nologo < /dev/null; then

@@ -304,8 +304,6 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.IsReady = links.State != NodeState.Waiting;
         _coordinator.SetReachable(links.Usable, links.Suspected | links.New);
         _coordinator.SetFull(links.Full);
-        var others = Enumerable.Range(0, _node.Configuration.Members.Count).Where(i => i != _node.Self);
-        _coordinator.OldestVersion = others.Min(i => _node.VersionOf(i)) ?? int.MaxValue; // null: none is known
         TakeEarly();
     }
 
@@ -343,7 +341,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         foreach (var (member, batch) in output.ToCoordinator)
         {
             _node.Counters.RequestsForwarded++;
-            _node.EncodeToSend(batch.For(_node.VersionOf(member))).SendTo(_node.Peers[member].Coordinator, Self);
+            _node.EncodeToSend(batch).SendTo(_node.Peers[member].Coordinator, Self);
         }
         _replies.SendWaiting();
         foreach (var (gateway, batch) in output.ToGateway)

@@ -76,7 +76,7 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
     /// <param name="told">Gets the answer.</param>
     public void Order(MemberRequest request, Action<AdminReply> told)
     {
-        if ((ValidateAddress(request) ?? WhyNotYet()) is { } why)
+        if (ValidateAddress(request) is { } why)
         {
             told(new AdminReply(false, why));
             return;
@@ -114,19 +114,6 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
             ? $"'{Escaping.Line(request.Address)}' is not a valid address. Write host:port, with a host name or an IPv4 address "
                 + "and a port from 1 to 65535 without leading zeros. Nothing was changed."
             : null;
-
-    // Who does not know of epochs would take what is said in another one.
-    private string? WhyNotYet()
-    {
-        for (var member = 0; member < _node.Peers.Count; member++)
-        {
-            var isOld =
-                (_whole >> member & 1) != 0 && member != _node.Self && !_node.Knows(member, MessageKind.ConfigurationNews);
-            if (isOld)
-                return $"{_node.Name(member)} runs a version that can't change members. Bring all nodes up to date first. Nothing was changed.";
-        }
-        return null;
-    }
 
     private void Send()
     {

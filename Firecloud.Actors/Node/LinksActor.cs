@@ -160,7 +160,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
     // told with the next tick.
     private void GreetIfDue()
     {
-        var marks = _formation.Greet(marks: true).Marks;
+        var marks = _formation.Greet().Marks;
         var isWhole = (_view.Reachable & _formation.Voting) == _node.Configuration.Votes.AllMembers;
         if (isWhole && NowMs - _greetedMs < QuietHelloMs && marks.SequenceEqual(_marks))
             return;
@@ -174,8 +174,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
 
     private void Greet(int member)
     {
-        var hello = _formation.Greet(marks: _node.Knows(member, MessageKind.HelloWithMarks));
-        _node.Peers[member].Links.Tell(_node.EncodeForAll(hello), Self);
+        _node.Peers[member].Links.Tell(_node.EncodeForAll(_formation.Greet()), Self);
         _view.Asked(member, NowMs);
     }
 
@@ -237,7 +236,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
                 break;
             case Welcome welcome when welcome.From != _node.Self:
                 _view.Answered(welcome.From);
-                _formation.OnWelcome(welcome, marks: _node.VersionOf(welcome.From) != 0);
+                _formation.OnWelcome(welcome);
                 if (_formation.Outdated is not { } reason)
                     break;
                 _node.Peers[_node.Self].Replica.Tell(new MemoryOutdated(_formation.Memory, reason), Self);

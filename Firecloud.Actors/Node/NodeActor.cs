@@ -67,10 +67,7 @@ internal sealed class NodeActor : UntypedActor
         );
         _scans = Context.ActorOf(Props.Create(() => new ScanActor(_node, replica)), ActorNames.Scans);
         var scans = _scans;
-        _node.SetPeers(
-            configuration => [.. configuration.Members.Select(PeerOf)],
-            address => UdpTransport.PeerOf(system, address)?.Version
-        );
+        _node.SetPeers(configuration => [.. configuration.Members.Select(PeerOf)]);
         _links = Context.ActorOf(Props.Create(() => new LinksActor(_node, _opened)), "links");
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)
             TellTransport(); // its settings are of the beginning

@@ -282,14 +282,6 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             return new AdminReply(false, "The store has failed; start the node again once its disk is well.");
         if (_replica.Recovery is not { } recovery)
             return new AdminReply(false, "This node does not recover; nothing was done.");
-        // Who gives up the memory of others begins a later epoch, which every member has to understand.
-        var old = Enumerable
-            .Range(0, _node.Peers.Count)
-            .Where(i => _node.VersionOf(i) < Codec.FirstVersionOf(MessageKind.ConfigurationNews))
-            .Select(_node.Name)
-            .FirstOrDefault();
-        if (old is not null)
-            return new AdminReply(false, $"{old} has an earlier version: bring all nodes up to date first; nothing was done.");
         _replica.ForceRecovery();
         return new AdminReply(
             true,

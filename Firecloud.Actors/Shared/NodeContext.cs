@@ -45,9 +45,6 @@ internal sealed class NodeWide(ILoggingAdapter log)
     /// <summary>Finds the actors of a configuration's members, by place. Set once, when the node's own are there.</summary>
     public Func<Configuration, IReadOnlyList<Peer>> PeersOf { get; set; } = _ => [];
 
-    /// <summary>The version that who is at an address speaks; null while there is no session. Set once.</summary>
-    public Func<Address, int?> VersionOf { get; set; } = _ => null;
-
     public void SayUnreadable(string why)
     {
         var (now, before) = (Environment.TickCount64, Volatile.Read(ref _saidAt));
@@ -120,22 +117,11 @@ internal sealed class NodeContext
 
     public string Name(int member) => Configuration.Members[member].ToString();
 
-    /// <summary>
-    /// Whether a member can read messages of this kind: what it can't must not be sent. False while there is no session with it.
-    /// </summary>
-    public bool Knows(int member, MessageKind kind) => VersionOf(member) >= Codec.FirstVersionOf(kind);
-
-    /// <summary>
-    /// The version of the protocol that a member speaks; 0 is the first. Null while there is no session with it.
-    /// </summary>
-    public int? VersionOf(int member) => _wide.VersionOf(Peers[member].Links.Path.Address);
-
     /// <summary>Sets what finds the peers, once, when the node's own actors are there.</summary>
     /// <param name="peersOf">By place, of any configuration.</param>
-    /// <param name="versionOf">The version that who is at an address speaks; null while there is no session.</param>
-    public void SetPeers(Func<Configuration, IReadOnlyList<Peer>> peersOf, Func<Address, int?> versionOf)
+    public void SetPeers(Func<Configuration, IReadOnlyList<Peer>> peersOf)
     {
-        (_wide.PeersOf, _wide.VersionOf) = (peersOf, versionOf);
+        _wide.PeersOf = peersOf;
         Peers = peersOf(Configuration);
         Others = [.. Peers.Where((p, i) => i != Self && p != Peer.Nobody)];
     }

@@ -1,7 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
-using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 
 namespace Firecloud.Actors.Watch;
@@ -43,7 +42,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
                 _hub.OnGot(got.Key, got.Result, now);
                 break;
             case LinksChanged links when links.Epoch == _node.Configuration.Epoch:
-                _hub.SetReachable(KnowingIt(links.Usable));
+                _hub.SetReachable(links.Usable);
                 break;
             case LinksChanged:
                 break;
@@ -85,16 +84,6 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
             );
         else
             _hub.OnChanges((ChangesAnswer)message, now);
-    }
-
-    private uint KnowingIt(uint members)
-    {
-        for (var i = 0; i < _node.Configuration.Members.Count; i++)
-        {
-            if (i != _node.Self && !_node.Knows(i, MessageKind.ChangesQuestion))
-                members &= ~(1u << i);
-        }
-        return members;
     }
 
     private void Send(long now)

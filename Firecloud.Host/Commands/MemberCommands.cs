@@ -162,16 +162,12 @@ internal static class MemberCommands
         }
         if (!reply.Done)
             return Printer.Failure("refused", reply.Message, json, ExitCodes.Refused);
-        if (request.IsDryRun || parsed.GetValue(NoWait))
+        // A dry run commits no record, so there is nothing to wait for.
+        if (reply.Committed is not { } committed || parsed.GetValue(NoWait))
         {
             var steps = new JsonArray([.. reply.Message.Split('\n').Select(s => (JsonNode)s)]);
             return Printer.Answered(json, ExitCodes.Done, reply.Message, ("steps", steps));
         }
-        var committed = reply.Committed
-            ?? throw new FirecloudException(
-                $"{status.Address} accepted the change, but its version does not report the goal; see firecloud member list.",
-                mayHaveHappened: true
-            );
         if (!json)
             PrintSteps(reply.Message);
         // The change may remove the nodes that the user specified, so the members of the new configuration are polled too.

@@ -31,11 +31,11 @@ internal static class ClusterChecks
         [
             .. FindFaults(nodes),
             .. Odd(
-                answering.Where(n => n.Status!.MaxKeyBytes > 0),
+                answering,
                 s => $"keys to {s.MaxKeyBytes} B and values to {s.MaxValueBytes} B",
                 "Set firecloud.limits as on the others, and start it again."
             ),
-            .. Odd(answering, s => $"version {s.Version ?? "0.1.0 or older"}", "Finish the upgrade: docs/runbook.md."),
+            .. Odd(answering, s => $"version {s.Version}", "Finish the upgrade: docs/runbook.md."),
             .. answering.SelectMany(Own),
             .. answering.SelectMany(Links),
             .. Clocks(answering),

@@ -192,11 +192,10 @@ internal sealed class Formation
     }
 
     /// <summary>What to say to another member.</summary>
-    /// <param name="marks">Whether it knows marks (protocol version 1).</param>
-    public Hello Greet(bool marks)
+    public Hello Greet()
     {
         _marks[_self] = new MemoryMark(_memory, _isShared ? MemoryMark.Shared : Synced);
-        return new Hello(_self, _memory, _fingerprint) { Marks = marks ? [.. _marks] : [] };
+        return new Hello(_self, _memory, _fingerprint) { Marks = [.. _marks] };
     }
 
     public Welcome OnHello(Hello hello)
@@ -205,13 +204,9 @@ internal sealed class Formation
             _misfits |= 1u << hello.From;
         else
             Note(hello);
-        var (knowsMarks, isLost) = (hello.Marks.Count > 0, _replacesLost && ClusterId == 0);
-        // Who does not know that a memory can be lost would found with it: no member has the memory 0, so this one will not count
-        // as a founder.
-        var memory = isLost && !knowsMarks ? 0 : _memory;
         return new Welcome(
             _self,
-            memory,
+            _memory,
             hello.Memory,
             _fingerprint,
             ClusterId,
@@ -220,19 +215,15 @@ internal sealed class Formation
             (_full >> _self & 1) != 0
         )
         {
-            ReplacesLost = isLost,
-            NewestBatch =
-                !knowsMarks ? null
-                : _marks[hello.From].Memory == hello.Memory ? _marks[hello.From].Batch
-                : 0,
-            Life = knowsMarks ? _lives()[hello.From] : 0,
+            ReplacesLost = _replacesLost && ClusterId == 0,
+            NewestBatch = _marks[hello.From].Memory == hello.Memory ? _marks[hello.From].Batch : 0,
+            Life = _lives()[hello.From],
         };
     }
 
     /// <summary>A member has answered.</summary>
     /// <param name="welcome">What it said.</param>
-    /// <param name="marks">Whether it knows marks: then only an answer with one says anything of this node's memory.</param>
-    public void OnWelcome(Welcome welcome, bool marks)
+    public void OnWelcome(Welcome welcome)
     {
         if (welcome.HelloMemory != _memory || welcome.From == _self)
             return;
@@ -249,8 +240,7 @@ internal sealed class Formation
         _memories[welcome.From] = welcome.Memory;
         _empty[welcome.From] = welcome.ClusterId == 0;
         _lost = welcome.ReplacesLost ? _lost | member : _lost & ~member;
-        if (!marks || welcome.NewestBatch is not null)
-            _answered |= member;
+        _answered |= member;
         CheckAge(welcome);
         TryVote();
         if (State != NodeState.Waiting)

@@ -138,13 +138,13 @@ public sealed record NodeStatus
     /// <summary>By kind; a kind without any is missing.</summary>
     public IReadOnlyList<OperationStatus> Operations { get; init; } = [];
 
-    /// <summary>The program's version; null from one older than this field.</summary>
-    public string? Version { get; init; }
+    /// <summary>The version of the program that the node runs.</summary>
+    public string Version { get; init; } = "";
 
-    /// <summary>Longest key in bytes, the same on every node; 0 from an older version.</summary>
+    /// <summary>The max key length in bytes. It must be the same on every node.</summary>
     public int MaxKeyBytes { get; init; }
 
-    /// <summary>Longest value in bytes, the same on every node; 0 from an older version.</summary>
+    /// <summary>The max value length in bytes. It must be the same on every node.</summary>
     public int MaxValueBytes { get; init; }
 
     /// <summary>Memory of the process, bytes.</summary>

@@ -6,8 +6,7 @@ namespace Firecloud.Protocol;
 /// <param name="Fingerprint">Hash of members, votes and shards: nodes with other settings don't fit.</param>
 internal sealed record Hello(int From, ulong Memory, ulong Fingerprint)
 {
-    /// <summary>By member: how far its memory went, as far as the sender knows. Empty: the sender or the receiver knows no marks
-    /// (protocol version 0).</summary>
+    /// <summary>The newest synced batch of each member's store that the sender knows of, by member index.</summary>
     public IReadOnlyList<MemoryMark> Marks { get; init; } = [];
 }
 
@@ -45,14 +44,11 @@ internal sealed record Welcome(
 )
 {
     /// <summary>
-    /// The newest batch of <see cref="HelloMemory"/> that the answerer has heard of, 0 for none; null towards who asked without
-    /// marks.
+    /// The newest batch of the store <see cref="HelloMemory"/> that the responder knows of, or 0 if it knows of none.
     /// </summary>
-    public ulong? NewestBatch { get; init; }
+    public ulong NewestBatch { get; init; }
 
-    /// <summary>
-    /// The life that the answerer knows of the greeter (<see cref="Lives"/>); told together with <see cref="NewestBatch"/>.
-    /// </summary>
+    /// <summary>The requester's incarnation number as the responder knows it (see <see cref="Lives"/>).</summary>
     public long Life { get; init; }
 
     /// <summary>

@@ -163,29 +163,7 @@ internal readonly record struct Announcement(int Shard, Ballot Ballot, EntryVers
 /// <param name="Serial">Grows with every batch of that gateway: a lower one than the last seen came out of order and is
 /// dropped.</param>
 /// <param name="Requests">The requests.</param>
-internal sealed record RequestBatch(ulong Gateway, ulong Serial, IReadOnlyList<Request> Requests)
-{
-    /// <summary>What a member can read.</summary>
-    /// <param name="version">Its version of the protocol; null where it is not known.</param>
-    public RequestBatch For(int? version)
-    {
-        var takesTraces = version >= Wire.Codec.FirstVersionWithLeases; // without one only the trace is lost
-        var known = version ?? int.MaxValue;
-        if (Requests.All(r => r.Operation.FirstVersion <= known && (takesTraces || r.TraceParent is null)))
-            return this;
-        // What is left out has its deadline: nodes refuse it before, but where a member has just gone back to an older version.
-        var near =
-            from request in Requests
-            let operation = request.Operation.For(known)
-            where operation is not null
-            select request with
-            {
-                Operation = operation,
-                TraceParent = takesTraces ? request.TraceParent : null,
-            };
-        return this with { Requests = [.. near] };
-    }
-}
+internal sealed record RequestBatch(ulong Gateway, ulong Serial, IReadOnlyList<Request> Requests);
 
 /// <summary>Replies of one coordinator to one gateway.</summary>
 /// <param name="From">The coordinator's member index.</param>

@@ -107,25 +107,6 @@ public sealed record Operation
     /// <summary>The longest lease, in milliseconds.</summary>
     public const long MostLeaseMs = 366L * 24 * 60 * 60 * 1000;
 
-    /// <summary>It changes a hash or a bit, or compares digests: members of older versions have nothing like it.</summary>
-    internal bool NeedsHashes => Update is { NeedsHashes: true };
-
-    /// <summary>The first version of the protocol whose members can run it as it is; for others see <see cref="For"/>.</summary>
-    internal int FirstVersion =>
-        NeedsHashes || Update is { SparesHashes: true } ? Wire.Codec.FirstVersionWithHashes
-        : IsLease || Update is { Expiry: ExpiryRule.Renew } ? Wire.Codec.FirstVersionWithLeases
-        : 0;
-
-    /// <summary>The nearest that a member can do: an ordinary expiry instead of a lease, and no renewal.</summary>
-    /// <param name="version">Its version of the protocol.</param>
-    /// <returns>Null where nothing is near.</returns>
-    internal Operation? For(int version) =>
-        version >= FirstVersion ? this
-        : NeedsHashes ? null
-        : Update is { SparesHashes: true } ? (this with { Update = Update with { SparesHashes = false } }).For(version)
-        : Update is { Expiry: ExpiryRule.Renew } ? Get with { ReturnsExpiry = true }
-        : this with { IsLease = false };
-
     /// <summary>Returns this write with the expiration of another record. A lease restarts with its full duration.</summary>
     /// <param name="expiresAt">The <see cref="Record.ExpiresAt"/> of that record.</param>
     /// <param name="leaseMs">The <see cref="Record.LeaseMs"/> of that record.</param>

@@ -145,9 +145,6 @@ public sealed record Update
     /// <summary>A hash is left as it is, and the outcome is <see cref="Outcome.NotANumber"/>. Changes of parts do so always.</summary>
     public bool SparesHashes { get; init; }
 
-    /// <summary>Only members of versions that know hashes can run it.</summary>
-    internal bool NeedsHashes => Change > UpdateChange.AddDecimal || If > UpdateCondition.VersionEquals;
-
     /// <summary>Its condition compares with <see cref="Operation.Expected"/>.</summary>
     internal bool Compares => ComparesWith(If);
 

@@ -44,9 +44,6 @@ internal sealed class Coordinator
     /// Who asked within this time hears announcements, in milliseconds, and in any case who asked since the last one.
     /// </summary>
     private const int RecentMs = 1000;
-    private const string HashesNotKnown =
-        "A member of the cluster runs an older version, which knows nothing of hashes, bits and digests. Nothing was written; bring all "
-        + "members up to date, then try again.";
 
     private static readonly object OwnGateway = new();
 
@@ -125,13 +122,7 @@ internal sealed class Coordinator
     }
 
     /// <summary>A client's request at this node.</summary>
-    public void Submit(PendingRequest pending)
-    {
-        if (pending.Operation.NeedsHashes && _context.OldestVersion < Wire.Codec.FirstVersionWithHashes)
-            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, HashesNotKnown));
-        else
-            Gateway.Submit(pending);
-    }
+    public void Submit(PendingRequest pending) => Gateway.Submit(pending);
 
     /// <summary>Requests of another node's gateway, or of a client's.</summary>
     /// <param name="batch">The requests.</param>
@@ -220,12 +211,6 @@ internal sealed class Coordinator
     public long WallMs
     {
         set => _context.WallMs = value;
-    }
-
-    /// <inheritdoc cref="ProposerContext.OldestVersion"/>
-    public int OldestVersion
-    {
-        set => _context.OldestVersion = value;
     }
 
     /// <summary>

@@ -20,7 +20,6 @@ internal sealed class ProposerContext
         Rounds = new RoundTable(configuration, self, limits, Outbox, before?.Rounds);
         Reach = new Reach(configuration, self);
         (LastSequence, WallMs) = (before?.LastSequence ?? 0, before?.WallMs ?? 0);
-        OldestVersion = before?.OldestVersion ?? int.MaxValue;
         Leases = before?.Leases ?? new LeaseClock();
     }
 
@@ -53,14 +52,6 @@ internal sealed class ProposerContext
     public long WallMs { get; set; }
 
     public LeaseClock Leases { get; }
-
-    /// <summary>
-    /// The oldest version of the protocol that a member is known to speak: what it could not read or run is not done yet.
-    /// </summary>
-    public int OldestVersion { get; set; }
-
-    /// <summary>All members can read records with leases. Until then they are ordinary expiries.</summary>
-    public bool TakesLeases => OldestVersion >= Wire.Codec.FirstVersionWithLeases;
 
     /// <summary>
     /// The highest that any version of this coordinator has: it tells versions given before a moment from later ones.

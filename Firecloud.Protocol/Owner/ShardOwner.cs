@@ -374,11 +374,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
     }
 
-    private Decision Decide(Operation operation, Record found)
-    {
-        var decision = operation.Decide(found, context.Limits.MaxValue, context.WallMs);
-        return context.TakesLeases ? decision : decision with { LeaseMs = 0 };
-    }
+    private Decision Decide(Operation operation, Record found) =>
+        operation.Decide(found, context.Limits.MaxValue, context.WallMs);
 
     private long ClockFor(KeyState state) =>
         context.Rules.ClockFor(state.Latest!, context.WallMs, context.NowMs - state.KnownSinceMs);

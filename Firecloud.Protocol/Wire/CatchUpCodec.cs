@@ -101,22 +101,11 @@ internal static class CatchUpCodec
         writer.Member(m.From);
         Write(writer, m.TooOld);
         Write(writer, m.Tombstones);
-    }
-
-    public static RefreshRequest ReadRefreshRequest(ref ByteReader reader) =>
-        new(reader.Member(), ReadKeys(ref reader), ReadKeys(ref reader));
-
-    public static void WriteWithExpired(ByteWriter writer, RefreshRequest m)
-    {
-        Write(writer, m);
         Write(writer, m.Expired);
     }
 
-    public static RefreshRequest ReadWithExpired(ref ByteReader reader) =>
-        ReadRefreshRequest(ref reader) with
-        {
-            Expired = ReadKeys(ref reader),
-        };
+    public static RefreshRequest ReadRefreshRequest(ref ByteReader reader) =>
+        new(reader.Member(), ReadKeys(ref reader), ReadKeys(ref reader)) { Expired = ReadKeys(ref reader) };
 
     private static void Write(ByteWriter writer, IReadOnlyList<Key> keys)
     {

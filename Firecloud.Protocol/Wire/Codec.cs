@@ -123,25 +123,11 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
                 or MessageKind.ReplicaAnswer
                 or MessageKind.Hello
                 or MessageKind.Welcome
-                or (>= MessageKind.LifeQuestion and <= MessageKind.RefreshRequest)
-                or (>= MessageKind.ScanAnswer and <= MessageKind.WelcomeWithMark)
+                or (>= MessageKind.LifeQuestion and <= MessageKind.RecordsAnswer)
+                or MessageKind.RefreshRequest
+                or MessageKind.ScanAnswer
                 or MessageKind.ChangesQuestion
                 or MessageKind.ChangesAnswer;
-
-    /// <summary>The first version of the protocol in which a value may be a lease, and a request may have a trace.</summary>
-    public const int FirstVersionWithLeases = 3;
-
-    /// <summary>The first version of the protocol in which owners change hashes, and compare digests.</summary>
-    public const int FirstVersionWithHashes = 4;
-
-    /// <summary>The first version of the protocol that knows a kind of message. Version 0 has all up to 29.</summary>
-    /// <param name="kind">The kind.</param>
-    public static int FirstVersionOf(MessageKind kind) =>
-        kind < MessageKind.HelloWithMarks ? 0
-        : kind < MessageKind.ConfigurationNews ? 1
-        : kind < MessageKind.KeysQuestion ? 2
-        : kind < MessageKind.ChangesQuestion ? 3
-        : 4;
 
     private void Write(ByteWriter writer, object message, ulong cluster)
     {
@@ -167,17 +153,9 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
                 Kind(MessageKind.Announcements);
                 GatewayCodec.Write(writer, m);
                 break;
-            case Hello { Marks.Count: > 0 } m:
-                Kind(MessageKind.HelloWithMarks);
-                NodeCodec.WriteWithMarks(writer, m);
-                break;
             case Hello m:
                 Kind(MessageKind.Hello);
                 NodeCodec.Write(writer, m);
-                break;
-            case Welcome { NewestBatch: not null } m:
-                Kind(MessageKind.WelcomeWithMark);
-                NodeCodec.WriteWithMark(writer, m);
                 break;
             case Welcome m:
                 Kind(MessageKind.Welcome);
@@ -244,10 +222,6 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
             case RecordsAnswer m:
                 Kind(MessageKind.RecordsAnswer);
                 CatchUpCodec.Write(writer, m);
-                break;
-            case RefreshRequest { Expired.Count: > 0 } m:
-                Kind(MessageKind.RefreshWithExpired);
-                CatchUpCodec.WriteWithExpired(writer, m);
                 break;
             case RefreshRequest m:
                 Kind(MessageKind.RefreshRequest);
@@ -359,9 +333,6 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
             MessageKind.AdminReply => NodeCodec.ReadAdminReply(ref reader),
             MessageKind.ScanQuestion => ScanCodec.ReadQuestion(ref reader),
             MessageKind.ScanAnswer => ScanCodec.ReadAnswer(ref reader),
-            MessageKind.RefreshWithExpired => CatchUpCodec.ReadWithExpired(ref reader),
-            MessageKind.HelloWithMarks => NodeCodec.ReadHelloWithMarks(ref reader),
-            MessageKind.WelcomeWithMark => NodeCodec.ReadWelcomeWithMark(ref reader),
             MessageKind.MemberRequest => NodeCodec.ReadMemberRequest(ref reader),
             MessageKind.KeysQuestion => ScanCodec.ReadKeysQuestion(ref reader),
             MessageKind.KeysAnswer => ScanCodec.ReadKeysAnswer(ref reader),

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>What a frame carries. Append only: the numbers are on the wire.</summary>
+/// <summary>The message type of a frame. The numbers are on the wire and never change. 6, 7 and 24 are unused.</summary>
 internal enum MessageKind : byte
 {
     /// <summary><see cref="Protocol.ReplicaRequest"/>.</summary>
@@ -17,12 +17,6 @@ internal enum MessageKind : byte
 
     /// <summary><see cref="AnnouncementBatch"/>.</summary>
     Announcements = 5,
-
-    /// <summary><see cref="Hello"/>.</summary>
-    Hello = 6,
-
-    /// <summary><see cref="Welcome"/>.</summary>
-    Welcome = 7,
 
     /// <summary><see cref="StatusRequest"/>.</summary>
     StatusRequest = 8,
@@ -72,9 +66,6 @@ internal enum MessageKind : byte
     /// <summary><see cref="Protocol.RecordsAnswer"/>.</summary>
     RecordsAnswer = 23,
 
-    /// <summary><see cref="Protocol.RefreshRequest"/>.</summary>
-    RefreshRequest = 24,
-
     /// <summary><see cref="AdminRequest"/>.</summary>
     AdminRequest = 25,
 
@@ -87,39 +78,39 @@ internal enum MessageKind : byte
     /// <summary><see cref="Protocol.ScanAnswer"/>.</summary>
     ScanAnswer = 28,
 
-    /// <summary><see cref="Protocol.RefreshRequest"/> with keys that have expired.</summary>
-    RefreshWithExpired = 29,
+    /// <summary><see cref="Protocol.RefreshRequest"/>.</summary>
+    RefreshRequest = 29,
 
-    /// <summary><see cref="Protocol.Hello"/> with marks. Since version 1.</summary>
-    HelloWithMarks = 30,
+    /// <summary><see cref="Protocol.Hello"/>.</summary>
+    Hello = 30,
 
-    /// <summary><see cref="Protocol.Welcome"/> to a hello with marks. Since version 1.</summary>
-    WelcomeWithMark = 31,
+    /// <summary><see cref="Protocol.Welcome"/>.</summary>
+    Welcome = 31,
 
-    /// <summary><see cref="Protocol.ConfigurationNews"/>. Since version 2.</summary>
+    /// <summary><see cref="Protocol.ConfigurationNews"/>.</summary>
     ConfigurationNews = 32,
 
-    /// <summary><see cref="Protocol.ConfigurationQuestion"/>. Since version 2.</summary>
+    /// <summary><see cref="Protocol.ConfigurationQuestion"/>.</summary>
     ConfigurationQuestion = 33,
 
-    /// <summary><see cref="MemberRequest"/>. Since version 2.</summary>
+    /// <summary><see cref="MemberRequest"/>.</summary>
     MemberRequest = 34,
 
-    /// <summary><see cref="Protocol.KeysQuestion"/>. Since version 3.</summary>
+    /// <summary><see cref="Protocol.KeysQuestion"/>.</summary>
     KeysQuestion = 35,
 
-    /// <summary><see cref="Protocol.KeysAnswer"/>. Since version 3.</summary>
+    /// <summary><see cref="Protocol.KeysAnswer"/>.</summary>
     KeysAnswer = 36,
 
-    /// <summary><see cref="Protocol.ChangesQuestion"/>. Since version 4.</summary>
+    /// <summary><see cref="Protocol.ChangesQuestion"/>.</summary>
     ChangesQuestion = 37,
 
-    /// <summary><see cref="Protocol.ChangesAnswer"/>. Since version 4.</summary>
+    /// <summary><see cref="Protocol.ChangesAnswer"/>.</summary>
     ChangesAnswer = 38,
 
-    /// <summary><see cref="Protocol.WatchQuestion"/>. Since version 4.</summary>
+    /// <summary><see cref="Protocol.WatchQuestion"/>.</summary>
     WatchQuestion = 39,
 
-    /// <summary><see cref="Protocol.WatchAnswer"/>. Since version 4.</summary>
+    /// <summary><see cref="Protocol.WatchAnswer"/>.</summary>
     WatchAnswer = 40,
 }

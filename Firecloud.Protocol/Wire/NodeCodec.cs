@@ -19,46 +19,23 @@ internal static class NodeCodec
         writer.Member(hello.From);
         writer.Fixed64(hello.Memory);
         writer.Fixed64(hello.Fingerprint);
-    }
-
-    public static Hello ReadHello(ref ByteReader reader) => new(reader.Member(), reader.Fixed64(), reader.Fixed64());
-
-    public static void WriteWithMarks(ByteWriter writer, Hello hello)
-    {
-        Write(writer, hello);
-        Invariant.That(hello.Marks.Count <= writer.Members);
-        writer.Number(writer.Members);
-        for (var i = 0; i < writer.Members; i++)
+        writer.Number(hello.Marks.Count);
+        foreach (var mark in hello.Marks)
         {
-            var mark = i < hello.Marks.Count ? hello.Marks[i] : default;
             writer.Fixed64(mark.Memory);
             writer.Varint(mark.Batch);
         }
     }
 
-    public static Hello ReadHelloWithMarks(ref ByteReader reader)
+    // Any number of marks is accepted, so that a node with a different member list is reported as misconfigured.
+    public static Hello ReadHello(ref ByteReader reader)
     {
-        var (hello, marks) = (ReadHello(ref reader), new MemoryMark[reader.Count(9)]);
-        if (marks.Length != reader.Members)
-            throw new MalformedBytesException($"Marks of {marks.Length} members, there are {reader.Members}.");
+        var hello = new Hello(reader.Member(), reader.Fixed64(), reader.Fixed64());
+        var marks = new MemoryMark[reader.Count(9)];
         for (var i = 0; i < marks.Length; i++)
             marks[i] = new MemoryMark(reader.Fixed64(), reader.Varint());
         return hello with { Marks = marks };
     }
-
-    public static void WriteWithMark(ByteWriter writer, Welcome welcome)
-    {
-        Write(writer, welcome);
-        writer.Varint(welcome.NewestBatch!.Value);
-        writer.Life(welcome.Life);
-    }
-
-    public static Welcome ReadWelcomeWithMark(ref ByteReader reader) =>
-        ReadWelcome(ref reader) with
-        {
-            NewestBatch = reader.Varint(),
-            Life = reader.Life(),
-        };
 
     public static void Write(ByteWriter writer, Welcome welcome)
     {
@@ -71,6 +48,8 @@ internal static class NodeCodec
         writer.Number(welcome.Founders.Count);
         foreach (var memory in welcome.Founders)
             writer.Fixed64(memory);
+        writer.Varint(welcome.NewestBatch);
+        writer.Life(welcome.Life);
     }
 
     public static Welcome ReadWelcome(ref ByteReader reader)
@@ -89,6 +68,8 @@ internal static class NodeCodec
         return new Welcome(from, memory, helloMemory, fingerprint, clusterId, founders, (flags & Votes) != 0, (flags & Full) != 0)
         {
             ReplacesLost = (flags & ReplacesLost) != 0,
+            NewestBatch = reader.Varint(),
+            Life = reader.Life(),
         };
     }
 

@@ -110,10 +110,10 @@ public sealed class ClientAttackTests
         await using var billing = UdpSystem.Start(hocon: Hocon(TestSecrets.Other), name: "attacker");
         await Ask(Resolve(billing, cluster.Ports[0], "clients"), new Frame(RandomMessages.Codec.Encode(new StatusRequest())));
         var peer = UdpTransport.PeerOf(cluster.System(0), billing.Address);
-        Assert.Equal(new PeerIdentity(billing.Address, -1, "billing") { Version = Hello.CurrentVersion }, peer);
+        Assert.Equal(new PeerIdentity(billing.Address, -1, "billing") { Version = VersionRange.Supported.Max }, peer);
         var member = new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[1]);
         Assert.Equal(
-            new PeerIdentity(member, 1, null) { Version = Hello.CurrentVersion },
+            new PeerIdentity(member, 1, null) { Version = VersionRange.Supported.Max },
             UdpTransport.PeerOf(cluster.System(0), member)
         );
         Assert.Null(UdpTransport.PeerOf(cluster.System(0), member.WithPort(1)));

@@ -195,24 +195,24 @@ public class FormationTests
     public void A_member_of_another_cluster_does_not_fit_and_does_not_vote_here()
     {
         Form();
-        _nodes[0].OnWelcome(new Welcome(1, 11, 10, Settings, 4444, [1, 2, 3, 4], true, false), marks: true);
+        _nodes[0].OnWelcome(new Welcome(1, 11, 10, Settings, 4444, [1, 2, 3, 4], true, false));
         Assert.Equal((1000ul, 0b0010u, 0b1101u), (_nodes[0].ClusterId, _nodes[0].Misfits, _nodes[0].Voting | 0b1100u));
     }
 
     [Fact]
     public void A_late_welcome_to_an_earlier_boot_is_ignored()
     {
-        _nodes[1].OnWelcome(new Welcome(0, 10, HelloMemory: 5, Settings, 4444, [10, 5, 12, 13], true, false), marks: true);
+        _nodes[1].OnWelcome(new Welcome(0, 10, HelloMemory: 5, Settings, 4444, [10, 5, 12, 13], true, false));
         Assert.Equal((NodeState.Waiting, 0ul, 0u), (_nodes[1].State, _nodes[1].ClusterId, _nodes[1].Voting));
         // An answer that claims to come from the node itself is no better.
-        _nodes[1].OnWelcome(new Welcome(1, 11, 11, Settings, 4444, [10, 11, 12, 13], true, false), marks: true);
+        _nodes[1].OnWelcome(new Welcome(1, 11, 11, Settings, 4444, [10, 11, 12, 13], true, false));
         Assert.Equal(NodeState.Waiting, _nodes[1].State);
     }
 
     [Fact]
     public void A_list_of_founders_of_another_length_does_not_fit()
     {
-        _nodes[1].OnWelcome(new Welcome(0, 10, 11, Settings, 4444, [10, 11], true, false), marks: true);
+        _nodes[1].OnWelcome(new Welcome(0, 10, 11, Settings, 4444, [10, 11], true, false));
         Assert.Equal((NodeState.Waiting, 1u), (_nodes[1].State, _nodes[1].Misfits));
     }
 
@@ -222,7 +222,7 @@ public class FormationTests
         Form();
         Greet(0, 3);
         Assert.Equal(0b1000u, _nodes[0].Voting & 0b1000);
-        _nodes[0].OnWelcome(new Welcome(3, 50, 10, Settings, 1000, _nodes[0].Founders, Votes: false, Full: false), marks: true);
+        _nodes[0].OnWelcome(new Welcome(3, 50, 10, Settings, 1000, _nodes[0].Founders, Votes: false, Full: false));
         Assert.Equal(0u, _nodes[0].Voting & 0b1000);
     }
 
@@ -236,7 +236,7 @@ public class FormationTests
 
     private void Greet(int from, int to, bool kept = true)
     {
-        _nodes[from].OnWelcome(_nodes[to].OnHello(_nodes[from].Greet(marks: true)), marks: true);
+        _nodes[from].OnWelcome(_nodes[to].OnHello(_nodes[from].Greet()));
         if (kept)
             _nodes[from].OnKept();
     }

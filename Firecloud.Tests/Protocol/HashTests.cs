@@ -167,17 +167,6 @@ public class HashTests
         );
     }
 
-    [Fact]
-    public void Members_of_older_versions_are_not_asked_what_they_do_not_know()
-    {
-        var set = Change(UpdateChange.HashSet, "a=1");
-        var replace = Operation.Of(new Update { Change = UpdateChange.Set, SparesHashes = true }, [1]);
-        var batch = new RequestBatch(1, 1, [Make.Request(1, set), Make.Request(2, replace), Make.Request(3, Make.Put("w"))]);
-        Assert.Same(batch, batch.For(4));
-        Assert.Equal([Make.Id(2), Make.Id(3)], batch.For(3).Requests.Select(r => r.Id));
-        Assert.False(batch.For(3).Requests[0].Operation.Update!.SparesHashes);
-    }
-
     private static Operation Change(UpdateChange change, string fields) =>
         Operation.Of(new Update { Change = change }, Hash(fields));
 

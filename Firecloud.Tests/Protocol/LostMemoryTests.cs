@@ -43,16 +43,6 @@ public class LostMemoryTests
     }
 
     [Fact]
-    public void A_founder_of_the_version_before_gets_no_founding_member_in_one_that_has_lost_its_memory()
-    {
-        _nodes[2] = Node(2, new StoreIdentity(22) { ReplacesLost = true });
-        var told = _nodes[2].OnHello(new Hello(0, 10, Settings));
-        Assert.Equal((0ul, null), (told.Memory, told.NewestBatch));
-        _nodes[2].OnWelcome(new Welcome(0, 10, 22, Settings, 1000, [10, 11, told.Memory, 13], true, false), marks: false);
-        Assert.Equal(NodeState.LostMemory, _nodes[2].State);
-    }
-
-    [Fact]
     public void A_copy_from_the_past_is_found_by_who_has_heard_more_of_it()
     {
         GreetAll();
@@ -203,11 +193,11 @@ public class LostMemoryTests
                     _synced[member]++;
                     break;
                 case >= 100 when member != other:
-                    var hello = node.Greet(marks: true);
+                    var hello = node.Greet();
                     underWay.Add(() =>
                     {
                         var welcome = _nodes[other].OnHello(hello);
-                        underWay.Add(() => _nodes[member].OnWelcome(welcome, marks: true));
+                        underWay.Add(() => _nodes[member].OnWelcome(welcome));
                     });
                     break;
             }
@@ -250,16 +240,6 @@ public class LostMemoryTests
     }
 
     [Fact]
-    public void An_answer_without_a_mark_counts_only_from_who_knows_none()
-    {
-        Welcome Unmarked(int from) => new(from, 10, 11, Settings, 1000, Founders, true, false);
-        _nodes[1].OnWelcome(Unmarked(0), marks: true);
-        Assert.Equal(NodeState.Asking, _nodes[1].State);
-        _nodes[1].OnWelcome(Unmarked(0), marks: false);
-        Assert.Equal(NodeState.Voting, _nodes[1].State);
-    }
-
-    [Fact]
     public void A_member_alone_founds_its_cluster_and_votes_again_at_once_after_a_restart()
     {
         Formation Alone(StoreIdentity memory) =>
@@ -299,7 +279,7 @@ public class LostMemoryTests
 
     private void Greet(int from, int to) => GreetWith(_nodes[from], to);
 
-    private void GreetWith(Formation node, int to) => node.OnWelcome(_nodes[to].OnHello(node.Greet(marks: true)), marks: true);
+    private void GreetWith(Formation node, int to) => node.OnWelcome(_nodes[to].OnHello(node.Greet()));
 
     private static void AssertStopped(Formation node, string why)
     {

@@ -370,19 +370,10 @@ public class OwnerExpiryTests
     }
 
     [Fact]
-    public void While_some_member_knows_no_leases_they_are_ordinary_expiries()
+    public void Operation_rejects_a_lease_longer_than_the_maximum()
     {
-        var owner = new OwnerBench(_replicas).Own();
-        owner.Proposer.Context.OldestVersion = 2;
         var lease = Operation.Put(Make.Bytes("v")) with { ExpiresAt = 250, ExpiresFromNow = true, IsLease = true };
-        owner.Run(1, lease);
-        var record = _replicas.Stores[0].Get(0, Make.Key).Record;
-        Assert.Equal((250, 0), (record.ExpiresAt, record.LeaseMs));
-        var renew = Operation.Of(new Update { Change = UpdateChange.Keep, Expiry = ExpiryRule.Renew });
-        var batch = new RequestBatch(1, 1, [Make.Request(1, lease), Make.Request(2, renew), Make.Request(3, Make.Put("w"))]);
-        Assert.Same(batch, batch.For(null));
-        Assert.Same(batch, batch.For(3));
-        Assert.Equal([false, false, false], batch.For(2).Requests.Select(r => r.Operation.FirstVersion > 2));
+        Assert.Null(lease.Wrong);
         Assert.NotNull((lease with { ExpiresAt = Operation.MostLeaseMs + 1 }).Wrong);
     }
 

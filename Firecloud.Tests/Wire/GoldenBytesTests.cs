@@ -158,15 +158,14 @@ public class GoldenBytesTests
             new AnnouncementBatch(1, [new(200, Ballot, Version), new(0, Ballot, default)]),
             "0105 0000000000000000 0102C80101AC0202 0102030405060708 01AC0202 0102030405060708 050001AC0202 0102030405060708 00"
         ),
-        ("hello", new Hello(1, Boot, 0xF1), "0106 0000000000000000 01 0102030405060708 F100000000000000"),
         (
             "welcome",
             new Welcome(1, Boot, 2, 3, 4, [5, 6], true, false),
-            "0107 0000000000000000 01 0102030405060708 "
-                + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000"
+            "011F 0000000000000000 01 0102030405060708 "
+                + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00"
         ),
         (
-            "hello with marks",
+            "hello",
             new Hello(1, Boot, 0xF1) { Marks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)] },
             "011E 0000000000000000 "
                 + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00"
@@ -255,7 +254,7 @@ public class GoldenBytesTests
                 + "04050607080402AABB0601CC01AC020201020304050607080302811112131415161718090503031112131415"
                 + "1617180901010001020304050607080700"
         ),
-        ("refresh request", new RefreshRequest(1, [Key], [Key, Key]), "01180000000000000000010102676F0202676F02676F"),
+        ("refresh request", new RefreshRequest(1, [Key], [Key, Key]), "011D0000000000000000010102676F0202676F02676F00"),
         ("refresh request with expired", new RefreshRequest(1, [], []) { Expired = [Key] }, "011D00000000000000000100000102676F"),
         (
             "every update",
@@ -480,15 +479,6 @@ public class GoldenBytesTests
             Enum.GetValues<MessageKind>(),
             Golden.Select(g => (MessageKind)RandomMessages.Codec.Encode(g.Message)[1]).Distinct().Order()
         );
-
-    [Fact]
-    public void Who_knows_no_traces_gets_none()
-    {
-        var batch = new RequestBatch(Boot, 1, [Request(Operation.Get) with { TraceParent = "00-01" }]);
-        Assert.Null(batch.For(2).Requests[0].TraceParent);
-        Assert.Null(batch.For(null).Requests[0].TraceParent);
-        Assert.Same(batch, batch.For(3));
-    }
 
     private static Request Request(Operation operation) =>
         new(Id, Key, operation, 2, Ballot, Version, RequestMode.AsOwner | RequestMode.Strictly);

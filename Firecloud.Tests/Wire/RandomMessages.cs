@@ -26,13 +26,11 @@ internal sealed class RandomMessages(Random random)
                 Member(),
                 Many(() => new Announcement(Shard(), Ballot(), Version()))
             ),
-            MessageKind.Hello => new Hello(Member(), Long(), Long()),
-            MessageKind.HelloWithMarks => new Hello(Member(), Long(), Long())
+            MessageKind.Hello => new Hello(Member(), Long(), Long())
             {
-                Marks = [.. Enumerable.Range(0, Members).Select(_ => new MemoryMark(Long(), Long()))],
+                Marks = Many(() => new MemoryMark(Long(), Long())),
             },
-            MessageKind.Welcome => Welcome(),
-            MessageKind.WelcomeWithMark => Welcome() with { NewestBatch = Long(), Life = random.Next() },
+            MessageKind.Welcome => Welcome() with { NewestBatch = Long(), Life = random.Next() },
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(Bytes(200)),
             MessageKind.ConfigurationRequest => new ConfigurationRequest(),
@@ -71,11 +69,7 @@ internal sealed class RandomMessages(Random random)
             ),
             MessageKind.RecordsQuestion => new RecordsQuestion(Member(), Long(), Many(Key)),
             MessageKind.RecordsAnswer => new RecordsAnswer(Member(), Long(), Many(Keyed)),
-            MessageKind.RefreshRequest => new RefreshRequest(Member(), Many(Key), Many(Key)),
-            MessageKind.RefreshWithExpired => new RefreshRequest(Member(), Many(Key), Many(Key))
-            {
-                Expired = [Key(), .. Many(Key)],
-            },
+            MessageKind.RefreshRequest => new RefreshRequest(Member(), Many(Key), Many(Key)) { Expired = Many(Key) },
             MessageKind.AdminRequest => new AdminRequest((AdminOrder)random.Next(1, 3)),
             MessageKind.AdminReply => new AdminReply(Flip(), $"wörtlich {Long()}")
             {

@@ -161,12 +161,12 @@ public class RoundTripTests(ITestOutputHelper output)
     [InlineData("01000000000000000000", "Message kind 0 is not known")]
     [InlineData("01FF0000000000000000", "Message kind 255 is not known")]
     [InlineData(
-        "0107000000000000000001010203040506070801020304050607080102030405060708000000000000000008",
+        "011F000000000000000001010203040506070801020304050607080102030405060708000000000000000008",
         "Flags 8, known are 7"
     )]
     [InlineData("011B000000000000000001010203040506070800400000", "Leaf 64 of 64")]
     [InlineData("011B000000000000000001010203040506070800000100", "An empty key")]
-    [InlineData("0106000000000000000004", "Member 4 of 4")]
+    [InlineData("011E000000000000000004", "Member 4 of 4")]
     [InlineData("010500000000000000000001800200", "Shard 256 of 256")]
     [InlineData("01010000000000000000000001020304050607080000", "epoch 0")]
     [InlineData("010100000000000000000081808080100102030405060708", "Epoch 4294967297")]
@@ -210,7 +210,7 @@ public class RoundTripTests(ITestOutputHelper output)
         if (random.Next(10) > 0)
             bytes[0] = Codec.Format;
         if (bytes.Length > 1 && random.Next(10) > 0)
-            bytes[1] = (byte)random.Next(1, 31);
+            bytes[1] = (byte)random.Next(1, (int)Enum.GetValues<MessageKind>().Max() + 2);
         return bytes;
     }
 

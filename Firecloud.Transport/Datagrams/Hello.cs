@@ -1,12 +1,12 @@
 // Hello.cs - the payload of the three handshake datagrams. A first Hello is answered with a cookie made from its source, so a
 // forged source gets no session; the second Hello brings the cookie and is answered with HelloAck. Each side's boot number
 // tells its incarnations apart, its number (nonce) its attempts; the session token comes from both numbers and boots.
-// Layout, little-endian: boot 8, number 8, echo 8, cookie 8, window 8, address length 2, address (ASCII); then, of version 1 on,
-// version 1, oldest 1, length 2 (of all from the version on), session 8, ephemeral key 32.
+// The fields are little-endian, with these sizes in bytes: boot 8, number 8, echo 8, cookie 8, window 8, address length 2,
+// address (ASCII), max version 1, min version 1, length 2 (counted from the max version), session 8, ephemeral key 32.
 //
-// VERSIONS the version before this field (0) writes zeros behind the address, or nothing, and reads nothing there. Version,
-//          oldest and length stay where they are for ever; what a later version adds comes behind and is skipped by length. The
-//          field is inside the seal like all others, so nobody without the secret can take it away.
+// VERSIONS The fields up to and including the length never move, so that any two releases can read each other's version range.
+//          A later version may append fields, which this version skips by using the length. The range is authenticated like
+//          every other field, so an attacker without the secret cannot force a lower version.
 // DIGEST   a hash of all that a side says the same in every datagram of one attempt: echo, cookie and session are left out.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
@@ -30,27 +30,14 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     private const int KeyAt = 12;
     private const int ExtensionSize = KeyAt + Bytes32.Size;
 
-    /// <summary>The version of the protocol that this build speaks: of the handshake, and of the messages that pass above
-    /// it.</summary>
-    public const byte CurrentVersion = 4;
-
-    /// <summary>The oldest one that it still speaks.</summary>
-    public const byte OldestVersion = 0;
-
     /// <summary>Longest address: a scheme, a system name, a host of 253, a port.</summary>
     public const int MaxAddress = 320;
 
     /// <summary>Every Hello is padded to this, so that no answer is longer than what was asked.</summary>
-    public const int PaddedSize = UnversionedSize + ExtensionSize;
+    public const int PaddedSize = FixedSize + MaxAddress + ExtensionSize;
 
-    /// <summary>What a Hello of version 0 is padded to.</summary>
-    public const int UnversionedSize = FixedSize + MaxAddress;
-
-    /// <summary>The sender's version; 0 for the one before there was such a field.</summary>
-    public byte Version { get; init; }
-
-    /// <summary>The oldest version that the sender speaks.</summary>
-    public byte Oldest { get; init; }
+    /// <summary>The protocol versions that the sender supports.</summary>
+    public VersionRange Versions { get; init; } = VersionRange.Supported;
 
     /// <summary>In a Hello: token of a session that the sender has, to be asked whether the other side has it too; 0 for none. In
     /// HelloAck: the same if it has, else 0.</summary>
@@ -59,15 +46,8 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     /// <summary>The sender's public key for this attempt; zeros in a Retry, and where there is no secret.</summary>
     public Bytes32 Key { get; init; }
 
-    /// <summary>Hash of what the sender says of itself; zeros for version 0.</summary>
+    /// <summary>The hash of the fields that stay the same during one attempt. The session keys depend on it.</summary>
     public Bytes32 Digest { get; init; }
-
-    /// <summary>Why no session can be had with the sender; null when it speaks a version that this build does.</summary>
-    public string? WhyNot =>
-        Oldest <= CurrentVersion && Version >= OldestVersion ? null
-        : Oldest > CurrentVersion
-            ? $"it speaks version {Oldest} of the transport at least, this process {CurrentVersion}: bring this process up to date"
-        : $"it speaks version {Version} of the transport, this process {OldestVersion} at least: bring it up to date";
 
     /// <summary>Writes the payload.</summary>
     /// <param name="to">Room for <see cref="PaddedSize"/> bytes.</param>
@@ -81,10 +61,8 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
         BinaryPrimitives.WriteInt64LittleEndian(to[32..], WindowBytes);
         BinaryPrimitives.WriteUInt16LittleEndian(to[40..], (ushort)Address.Length);
         var end = FixedSize + Encoding.ASCII.GetBytes(Address, to[FixedSize..]);
-        if (Version == 0)
-            return end;
         var extension = to[end..];
-        (extension[0], extension[1]) = (Version, Oldest);
+        (extension[0], extension[1]) = (Versions.Max, Versions.Min);
         BinaryPrimitives.WriteUInt16LittleEndian(extension[2..], ExtensionSize);
         BinaryPrimitives.WriteUInt64LittleEndian(extension[SessionAt..], Session);
         Key.CopyTo(extension[KeyAt..]);
@@ -100,8 +78,7 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     }
 
     /// <summary>Reads a payload.</summary>
-    /// <returns>False when it is truncated or a field is out of range. Of a version that can't be spoken (<see cref="WhyNot"/>)
-    /// only what stands before the session is read.</returns>
+    /// <returns>False if the payload is truncated or a field is out of range.</returns>
     public static bool TryRead(ReadOnlySpan<byte> from, out Hello hello)
     {
         hello = default;
@@ -129,15 +106,14 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     {
         var extension = payload[at..];
         if (extension.Length < PrefixSize)
-            return !extension.ContainsAnyExcept((byte)0);
-        if (extension[0] == 0)
-            return true;
-        hello = hello with { Version = extension[0], Oldest = extension[1] };
-        if (hello.WhyNot is not null)
-            return true;
-        var length = BinaryPrimitives.ReadUInt16LittleEndian(extension[2..]);
-        if (length < ExtensionSize || length > extension.Length || hello.Oldest > hello.Version)
             return false;
+        hello = hello with { Versions = new VersionRange(Min: extension[1], Max: extension[0]) };
+        if (hello.Versions.Min > hello.Versions.Max)
+            return false;
+        var length = BinaryPrimitives.ReadUInt16LittleEndian(extension[2..]);
+        // An unsupported version may use another layout from here on. The caller needs only its range, to report the mismatch.
+        if (length < ExtensionSize || length > extension.Length)
+            return VersionRange.Supported.Negotiate(hello.Versions) is null;
         hello = hello with
         {
             Session = BinaryPrimitives.ReadUInt64LittleEndian(extension[SessionAt..]),

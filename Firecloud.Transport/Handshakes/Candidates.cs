@@ -52,23 +52,19 @@ internal sealed class Candidates(UdpNode node, PeerLink link)
     /// <summary>What a session with a peer would be.</summary>
     /// <param name="hello">What the peer says of itself.</param>
     /// <param name="own">What this side says.</param>
-    /// <param name="pair">This side's keys; null without a secret, and for who can't use them.</param>
+    /// <param name="pair">The local ephemeral key pair, or null if no secret is configured.</param>
     /// <param name="secret">Under which it is agreed on; null for none.</param>
     /// <param name="nowUs">The time, microseconds.</param>
     /// <returns>Null when the peer's key is none.</returns>
     public Candidate? Make(in Hello hello, in Hello own, KeyPair? pair, SecretKey? secret, long nowUs)
     {
-        var numbers = new SessionNumbers(node.Boot, own.Number, hello.Boot, hello.Number);
+        var token = Hello.Token(node.Boot, own.Number, hello.Boot, hello.Number);
         if (secret is null)
-            return new Candidate(hello, own, numbers.Token, ChecksumSeal.Instance, secret, nowUs);
-        Agreement? agreement = null;
-        if (hello.Version > 0)
-        {
-            if (pair?.Agree(hello.Key) is not { } shared)
-                return null;
-            agreement = new Agreement(shared, own.Digest, hello.Digest);
-        }
-        return new Candidate(hello, own, numbers.Token, new SessionSeal(secret, numbers, agreement), secret, nowUs);
+            return new Candidate(hello, own, token, ChecksumSeal.Instance, secret, nowUs);
+        if (pair?.Agree(hello.Key) is not { } shared)
+            return null;
+        var seal = new SessionSeal(secret, new Agreement(shared, own.Digest, hello.Digest));
+        return new Candidate(hello, own, token, seal, secret, nowUs);
     }
 
     /// <summary>Keeps one ready; the oldest goes when there are too many.</summary>

@@ -96,17 +96,16 @@ internal sealed class Doorkeeper(UdpNode node)
             node.Refusals.Count(DatagramError.Malformed, from, MonotonicClock.NowUs);
             return;
         }
-        if (node.Settings.HandshakeVersion == 0)
-            hello = hello with { Version = 0, Oldest = 0, Session = 0 };
-        if (hello.WhyNot is { } why)
-            node.Refusals.CountVersion(why, from, MonotonicClock.NowUs);
+        var versionError = node.Versions.GetRejectionReason(hello.Versions);
+        if (versionError is not null)
+            node.Refusals.CountVersion(versionError, from, MonotonicClock.NowUs);
         var key = PeerKey.Of(from);
         if (header.Kind == DatagramKind.Hello)
             OnHello(hello, secret, payload.Length, from, key, via);
         else if (node.Links.ByKey(key) is { } link)
         {
-            if (hello.WhyNot is not null)
-                link.OnUnspeakable(hello, MonotonicClock.NowUs);
+            if (versionError is not null)
+                link.OnVersionMismatch(hello, versionError, MonotonicClock.NowUs);
             else if (header.Kind == DatagramKind.HelloAck)
                 link.OnHelloAck(hello, secret, MonotonicClock.NowUs);
             else
@@ -117,18 +116,18 @@ internal sealed class Doorkeeper(UdpNode node)
     private void OnHello(in Hello hello, SecretKey? secret, int length, SocketAddress from, ulong key, int via)
     {
         var nowUs = MonotonicClock.NowUs;
-        if (length < (hello.Version > 0 ? Hello.PaddedSize : Hello.UnversionedSize))
+        if (length < Hello.PaddedSize)
         {
             node.Refusals.Count(DatagramError.Malformed, from, nowUs);
             return;
         }
         if (node.Listener is null || node.IsStopped)
             return; // the peer asks again
-        // Whoever speaks another version learns this one's from the same answer, and says it on its side.
-        if (hello.WhyNot is not null || !_cookies.IsIn(hello, key, nowUs))
+        // A peer without a common version also gets a Retry with the local range, so that it can log the mismatch too.
+        if (node.Versions.Negotiate(hello.Versions) is null || !_cookies.IsIn(hello, key, nowUs))
         {
             var retry = node.Handshakes.Retry(hello, _cookies.For(hello, key, nowUs));
-            node.Handshakes.Send(DatagramKind.Retry, retry, secret, from, key, echo: via, isVersioned: hello.Version > 0);
+            node.Handshakes.Send(DatagramKind.Retry, retry, secret, from, key, echo: via);
             return;
         }
         ClientGroup? group = null;

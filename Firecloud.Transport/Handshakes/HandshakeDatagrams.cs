@@ -9,11 +9,18 @@ using Firecloud.Transport.Sealing;
 namespace Firecloud.Transport.Handshakes;
 
 /// <summary>Seals, sends and opens the datagrams that belong to no session.</summary>
-/// <param name="settings">Secrets, version, window.</param>
+/// <param name="settings">The source of the secrets and the receive window.</param>
+/// <param name="versions">The protocol versions to advertise.</param>
 /// <param name="boot">This process's incarnation.</param>
 /// <param name="address">Akka's address of this node.</param>
 /// <param name="network">Carries them.</param>
-internal sealed class HandshakeDatagrams(UdpSettings settings, ulong boot, string address, RoutedNetwork network)
+internal sealed class HandshakeDatagrams(
+    UdpSettings settings,
+    VersionRange versions,
+    ulong boot,
+    string address,
+    RoutedNetwork network
+)
 {
     private readonly HandshakeSeal? _seal = settings.Ring is null ? null : new HandshakeSeal(settings.Ring);
 
@@ -22,31 +29,19 @@ internal sealed class HandshakeDatagrams(UdpSettings settings, ulong boot, strin
 
     /// <summary>What this node says of itself.</summary>
     /// <param name="number">Of the attempt.</param>
-    /// <param name="pair">Its keys; null without a secret, and for who can't use them.</param>
-    public Hello Introduce(ulong number, KeyPair? pair)
-    {
-        var hello = new Hello(boot, number, 0, 0, settings.ReceiveWindowBytes, address);
-        return settings.HandshakeVersion == 0
-            ? hello
-            : (
-                hello with
-                {
-                    Version = Hello.CurrentVersion,
-                    Oldest = Hello.OldestVersion,
-                    Key = pair?.Public ?? default,
-                }
-            ).WithDigest();
-    }
+    /// <param name="pair">The ephemeral key pair, or null if no secret is configured.</param>
+    public Hello Introduce(ulong number, KeyPair? pair) =>
+        new Hello(boot, number, 0, 0, settings.ReceiveWindowBytes, address)
+        {
+            Versions = versions,
+            Key = pair?.Public ?? default,
+        }.WithDigest();
 
     /// <summary>The answer to a first Hello.</summary>
     /// <param name="hello">What came.</param>
     /// <param name="cookie">To be brought back.</param>
     public Hello Retry(in Hello hello, ulong cookie) =>
-        new(boot, 0, hello.Number, cookie, settings.ReceiveWindowBytes, address)
-        {
-            Version = settings.HandshakeVersion == 0 ? (byte)0 : Hello.CurrentVersion,
-            Oldest = Hello.OldestVersion,
-        };
+        new(boot, 0, hello.Number, cookie, settings.ReceiveWindowBytes, address) { Versions = versions };
 
     /// <summary>Sends a handshake datagram; a Hello is padded.</summary>
     /// <param name="kind">Hello, Retry or HelloAck.</param>
@@ -56,7 +51,6 @@ internal sealed class HandshakeDatagrams(UdpSettings settings, ulong boot, strin
     /// <param name="key">The same as a number.</param>
     /// <param name="way">How it is to go.</param>
     /// <param name="echo">Member that relayed what this answers; -1 for none.</param>
-    /// <param name="isVersioned">False in an answer to a peer of version 0: it would be longer than what was asked.</param>
     public void Send(
         DatagramKind kind,
         Hello hello,
@@ -64,17 +58,16 @@ internal sealed class HandshakeDatagrams(UdpSettings settings, ulong boot, strin
         SocketAddress to,
         ulong key,
         SentWay way = SentWay.Route,
-        int echo = -1,
-        bool isVersioned = true
+        int echo = -1
     )
     {
         Span<byte> datagram = stackalloc byte[DatagramHeader.Size + Hello.PaddedSize + Overhead];
         DatagramHeader.Between(network.IdsTo(network.MemberOf(key)), kind, 0, 0).Write(datagram);
         var payload = datagram[DatagramHeader.Size..];
         payload.Clear();
-        var length = (isVersioned ? hello : hello with { Version = 0 }).Write(payload);
+        var length = hello.Write(payload);
         if (kind == DatagramKind.Hello)
-            length = hello.Version > 0 ? Hello.PaddedSize : Hello.UnversionedSize;
+            length = Hello.PaddedSize;
         datagram = datagram[..(DatagramHeader.Size + length + Overhead)];
         Close(datagram, secret);
         network.Send(datagram, to, key, way, echo);

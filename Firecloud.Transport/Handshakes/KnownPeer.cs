@@ -77,10 +77,11 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
     {
         if (Address is null)
             return;
-        _identity = new PeerIdentity(Address, Member, IsClient ? Secret!.Owner.Name : null) { Version = Said.Version };
+        _identity = new PeerIdentity(Address, Member, IsClient ? Secret!.Owner.Name : null)
+        {
+            Version = Own.Versions.Negotiate(Said.Versions)!.Value, // a session begins only if the ranges overlap
+        };
         node.Peers.Add(_identity);
-        if (Secret is not null && Said.Version == 0)
-            node.News.OnOldPeer(Name, IsClient ? $"{remote.Address}" : $"{remote}");
     }
 
     /// <summary>The session has ended.</summary>

@@ -67,18 +67,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             return false;
         if (Answer(hello, secret, nowUs) is not { } answer)
             return false;
-        node.Handshakes.Send(
-            DatagramKind.HelloAck,
-            answer with
-            {
-                Echo = hello.Number,
-            },
-            secret,
-            peer.Target,
-            peer.Key,
-            echo: via,
-            isVersioned: hello.Version > 0
-        );
+        var ack = answer with { Echo = hello.Number };
+        node.Handshakes.Send(DatagramKind.HelloAck, ack, secret, peer.Target, peer.Key, echo: via);
         return true;
     }
 
@@ -93,7 +83,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             return false;
         if (!peer.IsUnder(secret) || !IsWhoWeAsked(hello, nowUs) || !MayAgree(hello, secret))
             return false;
-        if (sessions.Current is { } session && StillHas(hello, session))
+        if (sessions.Current?.Token == hello.Session)
         {
             EndAttempt(nowUs);
             _mayAskAtUs = nowUs + node.Settings.MaxProbeUs;
@@ -121,12 +111,12 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         Send(attempt);
     }
 
-    /// <summary>The peer answered, in a version that this process does not speak.</summary>
-    public void OnUnspeakable(in Hello hello, long nowUs)
+    /// <summary>Fails the pending associations, because the peer responded with a version range that does not overlap.</summary>
+    public void OnVersionMismatch(in Hello hello, string error, long nowUs)
     {
         if (_attempt is not { } attempt || hello.Echo != attempt.Own.Number)
             return;
-        sessions.Openings.FaultAll(hello.WhyNot!);
+        sessions.Openings.FaultAll(error);
         if (!peer.IsKept)
             EndAttempt(nowUs);
     }
@@ -233,12 +223,6 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         attempt.Secret = secrets[(at + 1) % secrets.Count];
     }
 
-    // With a peer of version 0 another boot is the proof; when only the session is gone there, silence has to show it too.
-    private bool StillHas(in Hello hello, Session session) =>
-        hello.Version > 0
-            ? hello.Session == session.Token
-            : hello.Boot == peer.Said.Boot && session is { Reachable: true, Suspected: false };
-
     private Hello? Answer(in Hello hello, SecretKey? secret, long nowUs)
     {
         if (hello.Session != 0 && peer.IsUnder(secret))
@@ -263,7 +247,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         // While we ask ourselves, both sides shall come to the same session, whichever question is answered first.
         if (_attempt is { } attempt)
             return Candidates.Make(hello, attempt.Own, attempt.Pair, secret, nowUs);
-        using var pair = hello.Version > 0 && secret is not null ? new KeyPair() : null;
+        using var pair = secret is null ? null : new KeyPair();
         return Candidates.Make(hello, node.Handshakes.Introduce(RandomId.Draw(), pair), pair, secret, nowUs);
     }
 

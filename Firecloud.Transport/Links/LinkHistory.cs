@@ -1,5 +1,4 @@
 using Firecloud.Transport.Handshakes;
-using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Links;
@@ -29,7 +28,6 @@ internal sealed class LinkHistory
         {
             Connected = session is not null,
             Client = session is not null && peer.IsClient ? peer.Secret!.Owner.Name : null,
-            ForwardSecret = session?.Seal is SessionSeal { IsForwardSecret: true },
             HeldBytes = heldBytes,
             Sessions = _sessions,
             Reachable = session?.Reachable ?? false,

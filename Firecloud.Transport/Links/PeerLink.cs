@@ -175,11 +175,11 @@ internal sealed class PeerLink
             _sessions.Handshake.OnRetry(hello, secret);
     }
 
-    /// <summary>The peer answered, in a version that this process does not speak.</summary>
-    public void OnUnspeakable(in Hello hello, long nowUs)
+    /// <inheritdoc cref="LinkHandshake.OnVersionMismatch"/>
+    public void OnVersionMismatch(in Hello hello, string error, long nowUs)
     {
         lock (_gate)
-            _sessions.Handshake.OnUnspeakable(hello, nowUs);
+            _sessions.Handshake.OnVersionMismatch(hello, error, nowUs);
     }
 
     /// <summary>The peer, or somebody in its name, knows nothing of our session.</summary>

@@ -1,28 +1,14 @@
 // SessionKeys.cs - from what the keys of a session come, and the keys themselves.
 //
-// SECRECY  with a peer of version 1 on: after Noise's pattern NNpsk0 (noiseprotocol.org/noise.html, sections 7 and 9): the secret
-//          seals the handshake (psk), each side sends a fresh X25519 key in it (e, e), and what they agree on (ee) is mixed into
-//          the secret by HKDF-Extract, as Noise's MixKey does. Expanded keys name the hashes of all that both sides said of
-//          themselves in the handshake, as Noise mixes its hash h into every tag: whoever was told another thing has another key.
-//          Whoever learns the secret later can't come to ee; another client, or member, with the same secret neither. With a peer
-//          of version 0 the keys come from secret and numbers alone.
+// SECRECY  The derivation follows the Noise pattern NNpsk0 (noiseprotocol.org/noise.html, sections 7 and 9). The secret seals
+//          the handshake (psk), each side sends a fresh X25519 key in it (e, e), and HKDF-Extract mixes their shared value (ee)
+//          into the secret, like Noise's MixKey. The keys also depend on the digests of both sides' handshake fields, so two
+//          sides that saw different handshakes derive different keys. The secret alone does not reveal ee. A recorded session
+//          therefore stays confidential, even from a client or member that has the same secret.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
-using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sealing;
-
-/// <summary>What a session's keys come from, besides the secret.</summary>
-/// <param name="Boot">This process's boot number.</param>
-/// <param name="Number">This side's handshake number.</param>
-/// <param name="PeerBoot">The peer's.</param>
-/// <param name="PeerNumber">The peer's.</param>
-internal readonly record struct SessionNumbers(ulong Boot, ulong Number, ulong PeerBoot, ulong PeerNumber)
-{
-    public SessionNumbers Turned() => new(PeerBoot, PeerNumber, Boot, Number);
-
-    public ulong Token => Hello.Token(Boot, Number, PeerBoot, PeerNumber);
-}
 
 /// <summary>What two key pairs agreed on.</summary>
 /// <param name="Shared">32 bytes; belongs to the session, which wipes it at its end.</param>
@@ -43,26 +29,12 @@ internal sealed class SessionKeys : IDisposable
     private readonly long[] _epochs = new long[Kept];
     private readonly byte[] _root;
     private readonly byte[] _info;
-    private readonly bool _isOwnRoot;
 
     /// <param name="secret">The secret under which the sender agreed.</param>
-    /// <param name="numbers">The sender's first.</param>
-    /// <param name="agreement">The sender's digest as mine; null with a peer of version 0.</param>
-    public SessionKeys(SecretKey secret, in SessionNumbers numbers, Agreement? agreement)
+    /// <param name="agreement">The key agreement from the sender's point of view.</param>
+    public SessionKeys(SecretKey secret, Agreement agreement)
     {
-        if (agreement is null)
-        {
-            _root = secret.Root;
-            _info = [.. "firecloud-udp session"u8, .. new byte[40]];
-            var rest = _info.AsSpan(^40);
-            foreach (var number in (ReadOnlySpan<ulong>)[numbers.Boot, numbers.Number, numbers.PeerBoot, numbers.PeerNumber])
-            {
-                BinaryPrimitives.WriteUInt64LittleEndian(rest, number);
-                rest = rest[8..];
-            }
-            return;
-        }
-        (_root, _isOwnRoot) = (HKDF.Extract(HashAlgorithmName.SHA256, agreement.Shared, secret.Root), true);
+        _root = HKDF.Extract(HashAlgorithmName.SHA256, agreement.Shared, secret.Root);
         _info = [.. "firecloud-udp session 1"u8, .. new byte[(2 * Bytes32.Size) + 8]];
         agreement.Mine.CopyTo(_info.AsSpan(^72));
         agreement.Theirs.CopyTo(_info.AsSpan(^40));
@@ -82,8 +54,7 @@ internal sealed class SessionKeys : IDisposable
     {
         foreach (var key in _keys)
             key?.Dispose();
-        if (_isOwnRoot)
-            CryptographicOperations.ZeroMemory(_root);
+        CryptographicOperations.ZeroMemory(_root);
     }
 
     private AesGcm Expand(long epoch)

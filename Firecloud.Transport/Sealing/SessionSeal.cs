@@ -22,23 +22,19 @@ internal sealed class SessionSeal : ISeal, IDisposable
     private readonly SecretKey _secret;
     private readonly SessionKeys _sending;
     private readonly List<(SecretKey Secret, SessionKeys Keys)> _receiving = [];
-    private readonly SessionNumbers _numbers;
-    private readonly Agreement? _agreement;
+    private readonly Agreement _agreement;
     private readonly ReplayWindow _window = new();
     private int _wary;
 
-    public SessionSeal(SecretKey secret, in SessionNumbers numbers, Agreement? agreement)
+    public SessionSeal(SecretKey secret, Agreement agreement)
     {
-        (_secret, _numbers, _agreement) = (secret, numbers, agreement);
-        _sending = new SessionKeys(secret, numbers, agreement);
+        (_secret, _agreement) = (secret, agreement);
+        _sending = new SessionKeys(secret, agreement);
     }
 
     public byte KeyId => _secret.Id;
 
     public int Overhead => Gcm.TagSize;
-
-    /// <summary>Whether who learns the secret later still can't read it.</summary>
-    public bool IsForwardSecret => _agreement is not null;
 
     public void Close(Span<byte> datagram)
     {
@@ -78,8 +74,7 @@ internal sealed class SessionSeal : ISeal, IDisposable
         _sending.Dispose();
         foreach (var (_, keys) in _receiving)
             keys.Dispose();
-        if (_agreement is not null)
-            CryptographicOperations.ZeroMemory(_agreement.Shared);
+        CryptographicOperations.ZeroMemory(_agreement.Shared);
     }
 
     private SessionKeys? KeysOf(byte id)
@@ -91,7 +86,7 @@ internal sealed class SessionSeal : ISeal, IDisposable
         }
         if (_secret.Owner.Find(id) is not { } secret)
             return null;
-        _receiving.Add((secret, new SessionKeys(secret, _numbers.Turned(), _agreement?.Turned())));
+        _receiving.Add((secret, new SessionKeys(secret, _agreement.Turned())));
         return _receiving[^1].Keys;
     }
 

@@ -91,31 +91,21 @@ public class DatagramLayoutTests
         }
     }
 
-    [Theory]
-    [InlineData(0)]
-    [InlineData(1)]
-    public void Hello_fits_its_padding_and_garbage_is_refused(byte version)
+    [Fact]
+    public void Hello_fits_its_padding_and_garbage_is_refused()
     {
         var bytes = new byte[Hello.PaddedSize];
-        var hello = new Hello(1, 2, 3, 4, 5, new string('a', Hello.MaxAddress)) { Version = version };
-        if (version > 0)
-            hello = (
-                hello with
-                {
-                    Session = 6,
-                    Key = Bytes32.From([.. Enumerable.Range(1, 32).Select(i => (byte)i)]),
-                }
-            ).WithDigest();
+        var hello = new Hello(1, 2, 3, 4, 5, new string('a', Hello.MaxAddress))
+        {
+            Session = 6,
+            Key = Bytes32.From([.. Enumerable.Range(1, 32).Select(i => (byte)i)]),
+        }.WithDigest();
         var length = hello.Write(bytes);
-        Assert.Equal(version == 0 ? Hello.UnversionedSize : Hello.PaddedSize, length);
+        Assert.Equal(Hello.PaddedSize, length);
         Assert.True(Hello.TryRead(bytes, out var read));
         Assert.Equal(hello, read);
-        for (var cut = 0; cut < length; cut++)
-        {
-            // What ends with the address is of version 0: who cuts a later one there has the secret.
-            var isCut = Hello.TryRead(bytes.AsSpan(0, cut), out read);
-            Assert.True(isCut ? cut == Hello.UnversionedSize && read.Version == 0 : cut != Hello.UnversionedSize || version == 0);
-        }
+        for (var truncated = 0; truncated < length; truncated++)
+            Assert.False(Hello.TryRead(bytes.AsSpan(0, truncated), out _));
         Assert.Equal(Hello.Token(1, 2, 3, 4), Hello.Token(3, 4, 1, 2));
         Assert.NotEqual(Hello.Token(1, 2, 3, 4), Hello.Token(1, 3, 2, 4));
     }
@@ -127,8 +117,7 @@ public class DatagramLayoutTests
         var key = Enumerable.Range(0x40, 32).Select(i => (byte)i).ToArray();
         var hello = new Hello(1, 2, 3, 4, 5, "a:b")
         {
-            Version = 1,
-            Oldest = 0,
+            Versions = new VersionRange(3, 4),
             Session = 6,
             Key = Bytes32.From(key),
         };
@@ -141,8 +130,8 @@ public class DatagramLayoutTests
                 + "0400000000000000"
                 + "0500000000000000"
                 + "0300613A62"
-                + "01"
-                + "00"
+                + "04"
+                + "03"
                 + "2C00"
                 + "0600000000000000"
                 + Convert.ToHexString(key),
@@ -152,26 +141,32 @@ public class DatagramLayoutTests
         byte[] later = [.. bytes[..length], 7, 7, 7];
         (later[45], later[47]) = (5, 47);
         Assert.True(Hello.TryRead(later, out var read));
-        Assert.Equal((5, 6UL, true), (read.Version, read.Session, read.WhyNot is null));
+        Assert.Equal((new VersionRange(3, 5), 6UL), (read.Versions, read.Session));
         Assert.Equal(Digest(later[..16], later[32..49], later[57..]), read.Digest);
         Assert.Equal(Digest(bytes[..16], bytes[32..49], bytes[57..length]), hello.WithDigest().Digest);
         // Of one that does not: nothing but that is read, whatever its layout.
         (later[46], later[47]) = (5, 0);
         Assert.True(Hello.TryRead(later, out read));
-        Assert.Contains("speaks version 5 of the transport at least", read.WhyNot!, StringComparison.Ordinal);
-        // Lengths that can't be, and an oldest version above the newest.
-        foreach (var (at, value) in new[] { (47, 43), (47, 250), (46, 1) })
+        Assert.Equal(new VersionRange(5, 5), read.Versions);
+        // These payloads are malformed: the length is too small, the length is too large, the min version exceeds the max.
+        foreach (var (at, value) in new[] { (47, 43), (47, 250), (46, 5) })
         {
             var bad = bytes[..length];
-            if (at == 46)
-                (bad[45], bad[46]) = (4, 5);
-            else
-                bad[at] = (byte)value;
-            if (at == 46)
-                Assert.True(Hello.TryRead(bad, out read) && read.WhyNot is not null);
-            else
-                Assert.False(Hello.TryRead(bad, out _));
+            bad[at] = (byte)value;
+            Assert.False(Hello.TryRead(bad, out _));
         }
+    }
+
+    [Theory]
+    [InlineData(4, 4, 4, 4, 4)]
+    [InlineData(4, 5, 5, 7, 5)]
+    [InlineData(4, 9, 5, 6, 6)]
+    [InlineData(4, 5, 6, 7, null)]
+    public void VersionRange_negotiates_the_highest_common_version(byte minA, byte maxA, byte minB, byte maxB, int? expected)
+    {
+        var (a, b) = (new VersionRange(minA, maxA), new VersionRange(minB, maxB));
+        Assert.Equal(expected, a.Negotiate(b));
+        Assert.Equal(expected, b.Negotiate(a));
     }
 
     private static Bytes32 Digest(params byte[][] parts) =>

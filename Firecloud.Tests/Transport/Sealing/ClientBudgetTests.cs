@@ -198,7 +198,7 @@ public class ClientBudgetTests
         using var asker = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         using var pair = new KeyPair();
         var address = $"akka.udp://test@{asker.Client.LocalEndPoint}";
-        var hello = new Hello(7, 8, 0, 0, 65_536, address) { Version = 1, Key = pair.Public }.WithDigest();
+        var hello = new Hello(7, 8, 0, 0, 65_536, address) { Key = pair.Public }.WithDigest();
         var answer = default(Hello);
         for (var i = 0; i < 2; i++)
         {
@@ -211,10 +211,10 @@ public class ClientBudgetTests
         await using var other = UdpSystem.Start(hocon: ClientSecretTests.Client(TestSecrets.Old, "127.0.0.2"));
         await ClientSecretTests.Served(other, node);
 
-        var numbers = new SessionNumbers(hello.Boot, hello.Number, answer.Boot, answer.Number);
-        using var session = SealTests.Session(ring, numbers);
+        var token = Hello.Token(hello.Boot, hello.Number, answer.Boot, answer.Number);
+        using var session = SealTests.Session(ring, new Agreement(pair.Agree(answer.Key)!, hello.Digest, answer.Digest));
         var data = new byte[100];
-        DatagramHeader.Direct(DatagramKind.Data, numbers.Token, 1).Write(data);
+        DatagramHeader.Direct(DatagramKind.Data, token, 1).Write(data);
         session.Close(data);
         await asker.SendAsync(data, "127.0.0.1", node.Address.Port!.Value);
         Assert.Equal((byte)DatagramKind.Reset, (await asker.ReceiveAsync().WaitAsync(patience)).Buffer[1]);

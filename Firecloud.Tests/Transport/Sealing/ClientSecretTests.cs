@@ -76,8 +76,7 @@ public class ClientSecretTests(ITestOutputHelper output)
         await UdpSystem.Until(() => sent is not null, "a packet");
         Assert.True(DatagramHeader.TryParse(sent, out var header));
         var ring = SealTests.Ring(TestSecrets.New);
-        var numbers = new SessionNumbers(1, 2, 3, 4);
-        using (var seal = new SessionSeal(ring.Members[0], numbers, null))
+        using (var seal = SealTests.Session(ring, SealTests.NewAgreement()))
         {
             for (var i = 1; i <= 50; i++)
             {
@@ -109,7 +108,7 @@ public class ClientSecretTests(ITestOutputHelper output)
             }
         );
         using var pair = new KeyPair();
-        var hello = new Hello(77, 78, 0, 0, 65_536, $"{victim.Address}") { Version = 1, Key = pair.Public }.WithDigest();
+        var hello = new Hello(77, 78, 0, 0, 65_536, $"{victim.Address}") { Key = pair.Public }.WithDigest();
         await victim.Manage(new Inject(node.Address, SecrecyTests.Datagram(handshake, DatagramKind.Hello, hello)));
         await UdpSystem.Until(() => cookie != 0, "a cookie");
         await victim.Manage(
@@ -140,7 +139,7 @@ public class ClientSecretTests(ITestOutputHelper output)
             var name in (string[])[$"{other.Address}", "akka.udp://test@10.1.2.3:5", "akka.udp://test@127.0.0.1", "nonsense"]
         )
         {
-            var hello = new Hello(77, 78, 0, 0, 65_536, name) { Version = 1, Key = pair.Public }.WithDigest();
+            var hello = new Hello(77, 78, 0, 0, 65_536, name) { Key = pair.Public }.WithDigest();
             for (var i = 0; i < 2; i++)
             {
                 await liar.SendAsync(

@@ -19,8 +19,8 @@ public class FuzzTests(ITestOutputHelper output)
         var random = new Random(seed);
         var ring = SealTests.Ring(TestSecrets.Members);
         var handshake = new HandshakeSeal(ring);
-        using var sender = SealTests.Session(ring, new SessionNumbers(1, 2, 3, 4));
-        using var receiver = SealTests.Session(ring, new SessionNumbers(3, 4, 1, 2));
+        using var sender = SealTests.Session(ring, SealTests.NewAgreement());
+        using var receiver = SealTests.Session(ring, SealTests.NewAgreement().Turned());
         var guard = new MessageGuard(new MessageRights(["/user/a"], [739], []), new Akka.Actor.Address("akka.udp", "s", "h", 1));
         var real = Enumerable.Range(0, 8).Select(i => Real(i % 2 == 0 ? handshake : sender, i)).ToArray();
         var (buffer, passed) = (new byte[600], 0);

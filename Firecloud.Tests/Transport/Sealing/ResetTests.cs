@@ -75,21 +75,17 @@ public class ResetTests(ITestOutputHelper output)
 
     // The peer itself was started again: its word is asked for, and ends the session at once.
     [Theory]
-    [InlineData(true, 1)]
-    [InlineData(true, 0)]
-    [InlineData(false, 1)]
-    public async Task A_peer_that_started_again_is_noticed_by_its_own_answer(bool isSealed, int version)
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task A_peer_that_started_again_is_noticed_by_its_own_answer(bool isSealed)
     {
         var hocon = isSealed ? Sealed : "";
         // Only A asks, so nothing but the answer to its packets tells.
         await using var a = UdpSystem.Start(hocon: hocon);
-        var b = UdpSystem.Start(hocon: hocon + $"\nakka.remote.firecloud-udp.handshake-version = {version}\n");
+        var b = UdpSystem.Start(hocon: hocon);
         await a.TalkWith(b);
         await b.Crash();
-        await using var again = UdpSystem.Start(
-            b.Address.Port!.Value,
-            hocon + $"\nakka.remote.firecloud-udp.handshake-version = {version}\n"
-        );
+        await using var again = UdpSystem.Start(b.Address.Port!.Value, hocon);
         var took = await a.AskUntilAnswered(again, Patience);
         Assert.Equal(2, (await a.Peer(again)).Sessions);
         output.WriteLine($"{took.TotalMilliseconds:0} ms");

@@ -17,8 +17,8 @@ public class SealCosts(ITestOutputHelper output)
     public void Of_one_datagram_sealed_and_opened(int payload)
     {
         var ring = SealTests.Ring(TestSecrets.Members);
-        using var sender = SealTests.Session(ring, new SessionNumbers(1, 2, 3, 4));
-        using var receiver = SealTests.Session(ring, new SessionNumbers(3, 4, 1, 2));
+        using var sender = SealTests.Session(ring, SealTests.NewAgreement());
+        using var receiver = SealTests.Session(ring, SealTests.NewAgreement().Turned());
         var best = Enumerable
             .Range(0, 5)
             .Select(i =>

@@ -11,7 +11,6 @@ public class SealTests
 {
     private const string Old = TestSecrets.Old;
     private const string New = TestSecrets.New;
-    private static readonly SessionNumbers Numbers = new(1, 2, 3, 4);
 
     // Cases 1 of RFC 5869 (appendix A) and 16 of the GCM specification (McGrew, Viega): so that the slow versions are right.
     [Fact]
@@ -38,40 +37,19 @@ public class SealTests
         Assert.StartsWith("522DC1F099567D07F47F37A32A84427D", Convert.ToHexString(text), StringComparison.Ordinal);
     }
 
+    // With a key agreement: the secret is the salt, and the keys name what both sides said.
     [Theory]
     [InlineData(0)]
     [InlineData(SessionSeal.PacketsPerKey - 1)]
     [InlineData(SessionSeal.PacketsPerKey)]
-    public void A_sessions_packets_are_AES_GCM_under_HKDF_of_the_secret_and_all_numbers(long number)
-    {
-        var root = SlowCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(Old));
-        byte[] info =
-        [
-            .. "firecloud-udp session"u8,
-            .. new ulong[] { 1, 2, 3, 4, (ulong)(number / SessionSeal.PacketsPerKey) }.SelectMany(BitConverter.GetBytes),
-        ];
-        var key = SlowCrypto.Expand(root, info, 32);
-        var datagram = Datagram(50, number);
-        using var seal = Session(Ring(Old), Numbers);
-        var sent = Sealed(seal, datagram);
-        Assert.Equal(SlowCrypto.Expand(root, "firecloud-udp key id"u8.ToArray(), 1)[0], sent[3]);
-        var header = sent[..24];
-        header[2] = 0; // the hops, which relays lower
-        var (text, tag) = SlowCrypto.Gcm(key, [0, 0, 0, 0, .. BitConverter.GetBytes(number)], header, datagram[24..^16]);
-        Assert.Equal([.. sent[..24], .. text, .. tag], sent);
-    }
-
-    // With a key agreement: the secret is the salt, and the keys name what both sides said.
-    [Theory]
-    [InlineData(0)]
     [InlineData(3 * SessionSeal.PacketsPerKey)]
     public void An_agreed_sessions_packets_are_AES_GCM_under_HKDF_of_secret_agreement_and_digests(long number)
     {
         byte[] Bytes(int from) => [.. Enumerable.Range(from, 32).Select(i => (byte)i)];
         var agreement = new Agreement(Bytes(1), Bytes32.From(Bytes(50)), Bytes32.From(Bytes(100)));
         var ring = Ring(Old);
-        using var seal = new SessionSeal(ring.Members[0], Numbers, agreement);
-        using var receiver = new SessionSeal(ring.Members[0], Numbers.Turned(), agreement.Turned());
+        using var seal = new SessionSeal(ring.Members[0], agreement);
+        using var receiver = new SessionSeal(ring.Members[0], agreement.Turned());
         var root = SlowCrypto.Extract("firecloud-udp 1"u8.ToArray(), Encoding.UTF8.GetBytes(Old));
         byte[] info =
         [
@@ -83,7 +61,10 @@ public class SealTests
         var key = SlowCrypto.Expand(SlowCrypto.Extract(root, Bytes(1)), info, 32);
         var datagram = Datagram(50, number);
         var sent = Sealed(seal, datagram);
-        var (text, tag) = SlowCrypto.Gcm(key, [0, 0, 0, 0, .. BitConverter.GetBytes(number)], sent[..24], datagram[24..^16]);
+        Assert.Equal(SlowCrypto.Expand(root, "firecloud-udp key id"u8.ToArray(), 1)[0], sent[3]);
+        var header = sent[..24];
+        header[2] = 0; // The hop count is not authenticated, because relays decrement it.
+        var (text, tag) = SlowCrypto.Gcm(key, [0, 0, 0, 0, .. BitConverter.GetBytes(number)], header, datagram[24..^16]);
         Assert.Equal([.. sent[..24], .. text, .. tag], sent);
         Assert.Equal(DatagramError.None, receiver.Open(sent.ToArray()));
         // Who was told another thing in the handshake has another key.
@@ -96,7 +77,7 @@ public class SealTests
                 ]
         )
         {
-            using var stranger = new SessionSeal(ring.Members[0], Numbers.Turned(), other);
+            using var stranger = new SessionSeal(ring.Members[0], other);
             Assert.Equal(DatagramError.Forged, stranger.Open(sent.ToArray()));
         }
     }
@@ -129,8 +110,8 @@ public class SealTests
     public void Any_bit_that_is_altered_is_noticed_but_for_the_hops(bool handshake)
     {
         var ring = Ring(New, Old);
-        ISeal sender = handshake ? new HandshakeSeal(ring) : Session(ring, Numbers);
-        ISeal receiver = handshake ? sender : Session(ring, Numbers.Turned());
+        ISeal sender = handshake ? new HandshakeSeal(ring) : Session(ring, NewAgreement());
+        ISeal receiver = handshake ? sender : Session(ring, NewAgreement().Turned());
         var plain = Datagram(80, 5, handshake ? DatagramKind.Hello : DatagramKind.Data);
         var sent = Sealed(sender, plain);
         for (var bit = 0; bit < sent.Length * 8; bit++)
@@ -155,8 +136,8 @@ public class SealTests
     public void Packets_open_once_in_any_order_across_a_change_of_keys()
     {
         var ring = Ring(Old);
-        using var sender = Session(ring, Numbers);
-        using var receiver = Session(ring, Numbers.Turned());
+        using var sender = Session(ring, NewAgreement());
+        using var receiver = Session(ring, NewAgreement().Turned());
         var first = SessionSeal.PacketsPerKey - 2_000;
         var sent = Enumerable.Range(0, 4_000).Select(i => Sealed(sender, Datagram(20, first + i))).ToList();
         var order = Enumerable.Range(0, sent.Count).ToArray();
@@ -174,8 +155,8 @@ public class SealTests
     public void Forgeries_take_no_number_and_do_not_stop_what_is_real()
     {
         var ring = Ring(Old);
-        using var sender = Session(ring, Numbers);
-        using var receiver = Session(ring, Numbers.Turned());
+        using var sender = Session(ring, NewAgreement());
+        using var receiver = Session(ring, NewAgreement().Turned());
         for (var number = 0; number < 3_000; number++)
         {
             var real = Sealed(sender, Datagram(30, number));
@@ -194,34 +175,21 @@ public class SealTests
     public void Directions_sessions_and_secrets_do_not_open_each_others_packets()
     {
         var ring = Ring(Old);
-        using var sender = Session(ring, Numbers);
-        foreach (
-            var other in (SessionNumbers[])
-                [
-                    Numbers,
-                    Numbers.Turned() with
-                    {
-                        Boot = 9,
-                    },
-                    Numbers.Turned() with
-                    {
-                        Number = 9,
-                    },
-                    Numbers.Turned() with
-                    {
-                        PeerBoot = 9,
-                    },
-                    Numbers.Turned() with
-                    {
-                        PeerNumber = 9,
-                    },
-                ]
-        )
+        using var sender = Session(ring, NewAgreement());
+        Agreement[] others =
+        [
+            NewAgreement(),
+            NewAgreement(boot: 9).Turned(),
+            NewAgreement(number: 9).Turned(),
+            NewAgreement(peerBoot: 9).Turned(),
+            NewAgreement(peerNumber: 9).Turned(),
+        ];
+        foreach (var other in others)
         {
             using var receiver = Session(ring, other);
             Assert.Equal(DatagramError.Forged, receiver.Open(Sealed(sender, Datagram(20, 1))));
         }
-        using var stranger = Session(Ring(New), Numbers.Turned());
+        using var stranger = Session(Ring(New), NewAgreement().Turned());
         Assert.Equal(DatagramError.WrongKey, stranger.Open(Sealed(sender, Datagram(20, 1))));
         var plain = Datagram(20, 1);
         ChecksumSeal.Instance.Close(plain);
@@ -233,9 +201,9 @@ public class SealTests
     public void Each_side_may_seal_with_another_secret_of_the_same_class_only()
     {
         var (one, two) = (Ring(Old, New), Ring(New, Old));
-        using var a = new SessionSeal(one.Members[0], Numbers, null);
-        using var b = new SessionSeal(two.Members[0], Numbers.Turned(), null);
-        using var client = new SessionSeal(two.Clients[0].Keys[0], Numbers.Turned(), null);
+        using var a = new SessionSeal(one.Members[0], NewAgreement());
+        using var b = new SessionSeal(two.Members[0], NewAgreement().Turned());
+        using var client = new SessionSeal(two.Clients[0].Keys[0], NewAgreement().Turned());
         Assert.Equal(DatagramError.None, b.Open(Sealed(a, Datagram(20, 1))));
         Assert.Equal(DatagramError.None, a.Open(Sealed(b, Datagram(20, 1))));
         Assert.Equal(DatagramError.WrongKey, a.Open(Sealed(client, Datagram(20, 2))));
@@ -304,8 +272,8 @@ public class SealTests
     public void Sealing_and_opening_allocate_nothing()
     {
         var ring = Ring(Old);
-        using var sender = Session(ring, Numbers);
-        using var receiver = Session(ring, Numbers.Turned());
+        using var sender = Session(ring, NewAgreement());
+        using var receiver = Session(ring, NewAgreement().Turned());
         var (datagram, number) = (new byte[1_200], 0);
         void Once()
         {
@@ -322,7 +290,7 @@ public class SealTests
     {
         var ring = Ring(Old);
         var handshake = new HandshakeSeal(ring);
-        using var session = Session(ring, Numbers);
+        using var session = Session(ring, NewAgreement());
         void Once(int i)
         {
             Span<byte> datagram = stackalloc byte[200];
@@ -349,7 +317,15 @@ public class SealTests
     internal static KeyRing Ring(params string[] members) =>
         new(members, [.. members.Select(secret => (KeyRing.Unnamed, KeyRing.ClientSecret(secret)))]);
 
-    internal static SessionSeal Session(KeyRing ring, SessionNumbers numbers) => new(ring.Members[0], numbers, agreement: null);
+    internal static SessionSeal Session(KeyRing ring, Agreement agreement) => new(ring.Members[0], agreement);
+
+    // Each seal needs its own instance, because disposing a seal clears the shared value.
+    internal static Agreement NewAgreement(ulong boot = 1, ulong number = 2, ulong peerBoot = 3, ulong peerNumber = 4) =>
+        new(
+            [.. Enumerable.Repeat((byte)7, Bytes32.Size)],
+            new Hello(boot, number, 0, 0, 1, "local").WithDigest().Digest,
+            new Hello(peerBoot, peerNumber, 0, 0, 1, "peer").WithDigest().Digest
+        );
 
     private static byte[] Datagram(int payload, long number, DatagramKind kind = DatagramKind.Data)
     {

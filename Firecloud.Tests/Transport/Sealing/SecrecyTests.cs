@@ -59,17 +59,13 @@ public class SecrecyTests
         Assert.NotEqual(a.Agree(b.Public)!, a.Agree(third.Public)!);
     }
 
-    // Everything of a session is recorded, handshake included, and the secret is known: with a peer of version 0 that opens every
-    // packet, with one of today none.
-    [Theory]
-    [InlineData(0, true)]
-    [InlineData(1, false)]
-    public async Task Who_recorded_everything_and_has_the_secret_reads_no_session_but_old_ones(int version, bool opens)
+    // The attacker has the secret and a recording of the whole session, including the handshake, but neither ephemeral key.
+    [Fact]
+    public async Task Recorded_session_cannot_be_decrypted_with_the_secret_alone()
     {
-        var hocon = Sealed + $"\nakka.remote.firecloud-udp.handshake-version = {version}\n";
         var recorded = new ConcurrentQueue<byte[]>();
-        await using var a = UdpSystem.Start(hocon: hocon);
-        await using var b = UdpSystem.Start(hocon: hocon);
+        await using var a = UdpSystem.Start(hocon: Sealed);
+        await using var b = UdpSystem.Start(hocon: Sealed);
         await a.Fault(b, Record(recorded));
         await b.Fault(a, Record(recorded));
         await a.AskUntilAnswered(b, Patience);
@@ -77,44 +73,21 @@ public class SecrecyTests
         var hellos = Opened(thief, recorded).ToArray();
         var data = recorded.Where(d => d[1] == (byte)DatagramKind.Data).ToArray();
         Assert.True(data.Length > 3 && hellos.Length >= 2);
-        var read = new HashSet<byte[]>();
         foreach (var (mine, theirs) in from x in hellos from y in hellos where x.Boot != y.Boot select (x, y))
         {
-            var numbers = new SessionNumbers(mine.Boot, mine.Number, theirs.Boot, theirs.Number);
-            Agreement?[] guesses = [null, new Agreement(new byte[32], mine.Digest, theirs.Digest)];
+            using var ownPair = new KeyPair();
+            byte[][] guesses = [new byte[Bytes32.Size], ownPair.Agree(theirs.Key)!];
             foreach (var guess in guesses)
             {
-                using var seal = new SessionSeal(thief.Members[0], numbers, guess);
-                read.UnionWith(data.Where(d => seal.Open(d.ToArray()) == DatagramError.None));
+                using var seal = SealTests.Session(thief, new Agreement(guess, mine.Digest, theirs.Digest));
+                Assert.All(data, d => Assert.Equal(DatagramError.Forged, seal.Open(d.ToArray())));
             }
         }
-        Assert.Equal(opens ? data.Length : 0, read.Count);
-        Assert.Equal((!opens, !opens), ((await a.Peer(b)).ForwardSecret, (await b.Peer(a)).ForwardSecret));
     }
 
-    [Theory]
-    [InlineData(0, 1)]
-    [InlineData(1, 0)]
-    public async Task A_peer_without_forward_secrecy_is_served_as_before_and_named_once(int first, int second)
-    {
-        var log = new LogOf();
-        await using var a = UdpSystem.Start(
-            hocon: log.Config + Sealed + $"\nakka.remote.firecloud-udp.handshake-version = {first}\n"
-        );
-        await using var b = UdpSystem.Start(hocon: Sealed + $"\nakka.remote.firecloud-udp.handshake-version = {second}\n");
-        await a.AskUntilAnswered(b, Patience);
-        await b.AskUntilAnswered(a, Patience);
-        await a.Manage(new RenewSession(b.Address));
-        await a.AskUntilAnswered(b, Patience);
-        Assert.False((await a.Peer(b)).ForwardSecret);
-        if (first == 1)
-            Assert.Single(log.Lines, l => l.Contains("without forward secrecy", StringComparison.Ordinal));
-    }
-
-    // The field is inside the seal: what is cut, or set to zeros, does not open. What is left of an old build's recording is no
-    // session.
+    // The version range and the ephemeral key are authenticated, so a Hello in which they are altered or missing is rejected.
     [Fact]
-    public async Task Nobody_without_the_secret_takes_forward_secrecy_away()
+    public async Task Handshake_rejects_an_altered_version_range_or_ephemeral_key()
     {
         var hellos = new ConcurrentQueue<byte[]>();
         await using var a = UdpSystem.Start(hocon: Sealed);
@@ -133,7 +106,7 @@ public class SecrecyTests
         }
         await a.Manage(new Inject(b.Address, hello.AsMemory(0, hello.Length - 44)));
         await UdpSystem.Until(() => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1, "all are refused");
-        Assert.True((await b.Peer(a)).ForwardSecret);
+        Assert.Equal(VersionRange.Supported.Max, UdpTransport.PeerOf(b.System, a.Address)!.Version);
     }
 
     // In both directions: who asks, and who is asked, by somebody of a later version that does not speak this one any more.
@@ -145,16 +118,16 @@ public class SecrecyTests
         using var later = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var port = ((IPEndPoint)later.Client.LocalEndPoint!).Port;
         await using var a = UdpSystem.Start(hocon: log.Config + Sealed);
-        var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Version = 9, Oldest = 9 };
+        var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Versions = new VersionRange(9, 9) };
         await later.SendAsync(Datagram(seal, DatagramKind.Hello, hello), "127.0.0.1", a.Address.Port!.Value);
         var answer = (await later.ReceiveAsync().WaitAsync(Patience)).Buffer;
         Assert.Equal(DatagramError.None, DatagramHeader.TryRead(answer, seal, out var header, out var payload));
         Assert.Equal(DatagramKind.Retry, header.Kind);
         Assert.True(answer.Length <= HelloSize);
         Assert.True(Hello.TryRead(payload, out var ours));
-        Assert.Equal((Hello.CurrentVersion, Hello.OldestVersion), (ours.Version, ours.Oldest));
+        Assert.Equal(VersionRange.Supported, ours.Versions);
         var words =
-            $"it speaks version 9 of the transport at least, this process {Hello.CurrentVersion}: bring this process up to date";
+            $"the peer supports protocol version 9, but this process supports {VersionRange.Supported}. Upgrade this process";
         await UdpSystem.Until(
             () =>
                 log.Lines.Any(l =>
@@ -186,18 +159,15 @@ public class SecrecyTests
         );
     }
 
-    // A Hello of version 0 gets an answer that is not longer, and so does one of today.
-    [Theory]
-    [InlineData(0)]
-    [InlineData(1)]
-    public async Task No_answer_to_a_handshake_is_longer_than_what_was_asked(byte version)
+    [Fact]
+    public async Task No_answer_to_a_handshake_is_longer_than_what_was_asked()
     {
         var seal = new HandshakeSeal(SealTests.Ring(TestSecrets.Members));
         using var asker = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var port = ((IPEndPoint)asker.Client.LocalEndPoint!).Port;
         await using var a = UdpSystem.Start(hocon: Sealed, name: new string('n', 250));
         using var pair = new KeyPair();
-        var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Version = version, Key = pair.Public };
+        var hello = new Hello(7, 8, 0, 0, 65_536, $"akka.udp://test@127.0.0.1:{port}") { Key = pair.Public };
         for (var i = 0; i < 2; i++)
         {
             var question = Datagram(seal, DatagramKind.Hello, hello);
@@ -207,7 +177,7 @@ public class SecrecyTests
             Assert.Equal(DatagramError.None, DatagramHeader.TryRead(answer, seal, out var header, out var payload));
             Assert.Equal(i == 0 ? DatagramKind.Retry : DatagramKind.HelloAck, header.Kind);
             Assert.True(Hello.TryRead(payload, out var read));
-            Assert.Equal(version == 0 ? 0 : Hello.CurrentVersion, read.Version);
+            Assert.Equal(VersionRange.Supported, read.Versions);
             hello = hello with { Cookie = read.Cookie };
         }
     }
@@ -217,7 +187,7 @@ public class SecrecyTests
         var payload = new byte[Hello.PaddedSize];
         var length = hello.Write(payload);
         if (kind == DatagramKind.Hello)
-            length = hello.Version > 0 ? Hello.PaddedSize : Hello.UnversionedSize;
+            length = Hello.PaddedSize;
         var datagram = new byte[DatagramHeader.Size + length + seal.Overhead];
         DatagramHeader.Direct(kind, 0, 0).Write(datagram);
         payload.AsSpan(0, length).CopyTo(datagram.AsSpan(DatagramHeader.Size));

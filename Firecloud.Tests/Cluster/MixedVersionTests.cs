@@ -1,0 +1,115 @@
+using Akka.Actor;
+using Firecloud.Protocol;
+using Firecloud.Tests.Transport;
+using Firecloud.Tests.Transport.Sealing;
+using Firecloud.Transport;
+using Firecloud.Transport.Datagrams;
+using Xunit;
+
+namespace Firecloud.Tests.Cluster;
+
+/// <summary>Tests version negotiation in clusters whose nodes advertise different ranges of protocol versions.</summary>
+public sealed class MixedVersionTests
+{
+    private static readonly byte Current = VersionRange.Supported.Max;
+
+    [Fact]
+    public async Task Cluster_negotiates_the_highest_common_version_and_serves_during_a_rolling_upgrade_and_rollback()
+    {
+        // Every range includes the current version, because the clients support no other.
+        var settings = SealedSystemTests.Members(TestSecrets.Members) + Advertise(Current, Current + 1);
+        await using var cluster = await TestCluster.StartAsync(settings: settings, onDisk: true);
+        var maxVersions = Enumerable.Repeat(Current + 1, cluster.Count).ToArray();
+        string[] addresses = [.. cluster.Up.Select(cluster.NameOf)];
+        var load = new CheckedLoad(addresses, keys: 40, Random.Shared.Next(), clients: 2, TestSecrets.Members);
+
+        var result = await load.RunAsync(async () =>
+        {
+            await AwaitServingAsync();
+            for (var node = 0; node < cluster.Count; node++)
+                await RestartAsync(node, maxVersion: Current + 2);
+            await RestartAsync(3, maxVersion: Current);
+        });
+
+        Assert.Equal(0, result.Refused);
+        foreach (var node in cluster.Up)
+        {
+            await cluster.UntilAsync(node, s => s.Members.All(m => m.DifferingShards == 0));
+            var status = await cluster.Node(node).StatusAsync(TimeSpan.FromSeconds(60));
+            Assert.All(["divergent", "badFrames", "datagramsWrongVersion"], name => Assert.Equal(0, status.Counters[name]));
+            Assert.Equal(0, cluster.Node(node).Counters.RecordsRecovered); // Each restarted node kept its data directory.
+            Assert.Empty(status.Store!.SetAside);
+        }
+
+        async Task RestartAsync(int node, int maxVersion)
+        {
+            await cluster.CrashAsync(node);
+            maxVersions[node] = maxVersion;
+            cluster.StartNode(node, Advertise(Current, maxVersion));
+            await AwaitServingAsync();
+        }
+
+        async Task AwaitServingAsync()
+        {
+            foreach (var node in cluster.Up)
+            {
+                var peers = cluster.Up.Where(peer => peer != node);
+                await cluster.UntilAsync(node, s =>
+                    AllVote(s) && peers.All(p => Negotiated(cluster, node, p) == Math.Min(maxVersions[node], maxVersions[p]))
+                );
+            }
+            var target = load.Operations + 100;
+            await UdpSystem.Until(() => load.Operations >= target, "100 more operations", 60);
+        }
+    }
+
+    [Fact]
+    public async Task Cluster_rejects_a_node_without_a_common_version_and_keeps_serving()
+    {
+        const int Rejected = 3;
+        var (clusterLog, rejectedLog) = (new LogOf(), new LogOf());
+        await using var cluster = await TestCluster.StartAsync(
+            settings: clusterLog.Config + "akka.loglevel = WARNING\n" + Advertise(4, 5)
+        );
+
+        await cluster.CrashAsync(Rejected);
+        cluster.StartNode(Rejected, rejectedLog.Config + Advertise(6, 7));
+
+        await AwaitLogAsync(
+            clusterLog,
+            $"F111 No session with {cluster.NameOf(Rejected)}: the peer supports protocol versions 6 to 7, "
+                + "but this process supports versions 4 to 5. Upgrade this process so that the ranges overlap"
+        );
+        await AwaitLogAsync(
+            rejectedLog,
+            "the peer supports protocol versions 4 to 5, but this process supports versions 6 to 7. Upgrade the peer"
+        );
+        for (var node = 0; node < Rejected; node++)
+        {
+            await cluster.UntilAsync(node, s => !s.Members[Rejected].Reachable && s.Counters["datagramsWrongVersion"] > 0);
+            Assert.Null(Negotiated(cluster, Rejected, node));
+            Assert.Equal(ResultKind.Done, (await cluster.PutAsync(node, "key", $"value {node}", 60_000)).Kind);
+            await AssertValueAsync(cluster, (node + 1) % Rejected, $"value {node}");
+        }
+        Assert.Equal(ResultKind.Refused, (await cluster.PutAsync(Rejected, "key", "rejected", timeoutMs: 100)).Kind);
+
+        // The node joins as soon as it runs a release whose range overlaps that of the others.
+        await cluster.CrashAsync(Rejected);
+        cluster.StartNode(Rejected, Advertise(5, 7));
+        await cluster.UntilAsync(Rejected, s => AllVote(s) && Negotiated(cluster, Rejected, 0) == 5);
+        await AssertValueAsync(cluster, Rejected, "value 2");
+    }
+
+    private static string Advertise(int min, int max) => $"\n{VersionRange.TestOverridePath} = [{min}, {max}]\n";
+
+    private static bool AllVote(NodeStatus status) => status.Members.All(m => m is { Reachable: true, Voting: true });
+
+    private static byte? Negotiated(TestCluster cluster, int node, int peer) =>
+        UdpTransport.PeerOf(cluster.System(node), Address.Parse($"akka.udp://firecloud@{cluster.NameOf(peer)}"))?.Version;
+
+    private static Task AwaitLogAsync(LogOf log, string text) =>
+        UdpSystem.Until(() => log.Lines.Any(line => line.Contains(text, StringComparison.Ordinal)), text, 60);
+
+    private static async Task AssertValueAsync(TestCluster cluster, int node, string expected) =>
+        Assert.Equal(System.Text.Encoding.UTF8.GetBytes(expected), (await cluster.GetAsync(node, "key", 60_000)).Value);
+}
