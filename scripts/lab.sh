@@ -24,7 +24,7 @@ for argument in "$@"; do
     case "$argument" in
         -h|--help) usage; exit 0 ;;
         etcd)
-            command -v etcd > /dev/null && command -v etcdctl > /dev/null || refuse "etcd is not installed; as root: apt-get install etcd-server etcd-client" 4 ;;
+            command -v etcd > /dev/null || refuse "etcd is not installed; as root: apt-get install etcd-server" 4 ;;
     esac
 done
 for program in ip iptables-restore; do

@@ -135,6 +135,7 @@ if [[ -z "$fast" ]]; then
     need redis-cli redis-tools
     need promtool prometheus
     need strace strace
+    compgen -G "/usr/share/fonts/*/*" > /dev/null || apt_install fonts-liberation || say "No font is installed: the chart tests will fail."
     need_python_redis
     need_browser
     need_containers

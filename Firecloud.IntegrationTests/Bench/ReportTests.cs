@@ -2,7 +2,6 @@ using System.Text;
 using System.Xml.Linq;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers;
-using Firecloud.Bench.Peers.Etcd;
 using Firecloud.Bench.Peers.Resp;
 using Firecloud.Bench.Report;
 using Xunit;
@@ -66,13 +65,23 @@ public sealed class ReportTests
     {
         var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 10), (10, 100), (100, 1000)])]).ToSvg());
         var dots = svg.Descendants()
-            .Where(e => e.Name.LocalName == "circle")
+            .Where(e => e.Name.LocalName == "ellipse")
+            .SkipLast(1) // The last marker belongs to the legend.
             .Select(e => ((double)e.Attribute("cx")!, (double)e.Attribute("cy")!))
             .ToArray();
         Assert.Equal(3, dots.Length);
         Assert.Equal(dots[1].Item1 - dots[0].Item1, dots[2].Item1 - dots[1].Item1, 0.2);
         Assert.Equal(dots[1].Item2 - dots[0].Item2, dots[2].Item2 - dots[1].Item2, 0.2);
         Assert.True(dots[2].Item1 > dots[0].Item1 && dots[2].Item2 < dots[0].Item2);
+    }
+
+    // The labels need an installed font.
+    [Fact]
+    public void Plot_shows_the_title_the_legend_and_the_original_values_at_the_ticks()
+    {
+        var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 100), (10, 2000)])]).ToSvg());
+        var labels = svg.Descendants().Where(e => e.Name.LocalName == "text").Select(e => e.Value.Trim());
+        Assert.Equivalent((string[])["a < b", "x", "y", "line", "1", "2", "5", "10", "100", "200", "500", "1 k", "2 k"], labels);
     }
 
     [Fact]
@@ -101,26 +110,6 @@ public sealed class ReportTests
             Assert.False(RespReplies.TryRead(bytes.AsSpan(0, part), out _));
         Assert.True(RespReplies.TryRead(bytes, out var reply));
         Assert.Equal(new ReplyHead(type, number, length), reply);
-    }
-
-    [Fact]
-    public void Messages_to_etcd_are_encoded_as_Protocol_Buffers()
-    {
-        Assert.Equal([0x0A, 1, 7, 0x12, 2, 8, 9], EtcdMessages.Put([7], [8, 9]));
-        Assert.Equal([0x0A, 1, 7], EtcdMessages.Range([7]));
-        Assert.Equal(
-            [0x0A, 10, 0x08, 0, 0x10, 3, 0x1A, 1, 7, 0x3A, 1, 8, 0x12, 8, 0x12, 6, 0x0A, 1, 7, 0x12, 1, 9],
-            EtcdMessages.Swap([7], [8], [9])
-        );
-        var longValue = EtcdMessages.Put([7], new byte[300]);
-        Assert.Equal([0x12, 0xAC, 0x02], longValue[3..6]);
-        Assert.Equal(306, longValue.Length);
-
-        // A header, then a pair with key and value; a header and "succeeded".
-        Assert.Equal(2, EtcdMessages.ValueLength([0x0A, 2, 0x08, 1, 0x12, 7, 0x0A, 1, 7, 0x2A, 2, 8, 9]));
-        Assert.Equal(-1, EtcdMessages.ValueLength([0x0A, 2, 0x08, 1]));
-        Assert.True(EtcdMessages.Succeeded([0x0A, 2, 0x08, 1, 0x10, 1]));
-        Assert.False(EtcdMessages.Succeeded([0x0A, 2, 0x08, 1]));
     }
 
     private static Measured Speed(double perSecond) => new(perSecond, 1, 1, 1, 1, 1, 0);

@@ -3,6 +3,7 @@
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text.Json;
+using Grpc.Core;
 
 namespace Firecloud.Lab;
 
@@ -148,7 +149,7 @@ internal static class LabProgram
         {
             return await runner.RunAsync(scenario, seed, stop);
         }
-        catch (Exception e) when (e is InvalidOperationException or TimeoutException or IOException)
+        catch (Exception e) when (e is InvalidOperationException or TimeoutException or IOException or RpcException)
         {
             Console.WriteLine($"{scenario.Name, -24} could not be run");
             broken.Add($"FAILED {scenario.Name}: could not be run: {e.Message}");

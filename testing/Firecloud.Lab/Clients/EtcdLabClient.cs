@@ -1,120 +1,94 @@
-// EtcdLabClient.cs - gets, puts and compare-and-sets of etcd over HTTP and JSON. Numbers of 64 bits are texts there, keys and
-// values Base64. The revision of a key's last write (mod_revision) is its version.
-using System.Globalization;
+// EtcdLabClient.cs - runs the lab's gets, puts and compare-and-sets against etcd. The version of a key is the revision of its
+// last write (mod_revision). Reads are linearizable, which is etcd's default.
 using System.Net.Sockets;
-using System.Text;
-using System.Text.Json;
-using System.Text.Json.Nodes;
+using dotnet_etcd;
+using Etcdserverpb;
 using Firecloud.Testing.Checker;
+using Google.Protobuf;
+using Grpc.Core;
 
 namespace Firecloud.Lab;
 
-/// <summary>A client of one member, or of all: then it goes to the next where one does not do what it was asked.</summary>
+/// <summary>Sends each operation once, to one member. After an error, the next operation goes to the next of the URLs.</summary>
 internal sealed class EtcdLabClient(IReadOnlyList<string> urls) : ILabClient
 {
-    private readonly HttpClient _http = new(new SocketsHttpHandler { ConnectTimeout = TimeSpan.FromSeconds(1) })
-    {
-        Timeout = Timeout.InfiniteTimeSpan,
-    };
-    private int _at;
+    private readonly EtcdEndpoint[] _endpoints = [.. urls.Select(url => new EtcdEndpoint(url))];
+    private int _current;
 
     public async Task<LabAnswer> RunAsync(Operation operation, TimeSpan patience)
     {
-        var answer = await TryAsync(operation, patience);
-        if (answer.Error is not null)
-            _at = (_at + 1) % urls.Count;
-        return answer;
+        using var timeout = new CancellationTokenSource(patience);
+        try
+        {
+            return LabAnswer.Done(await SendAsync(_endpoints[_current].Client, operation, timeout.Token));
+        }
+        catch (RpcException e)
+        {
+            _current = (_current + 1) % _endpoints.Length;
+            return Classify(e.Status, timeout.IsCancellationRequested);
+        }
     }
 
     public ValueTask DisposeAsync()
     {
-        _http.Dispose();
+        foreach (var endpoint in _endpoints)
+            endpoint.Dispose();
         return ValueTask.CompletedTask;
     }
 
-    private async Task<LabAnswer> TryAsync(Operation operation, TimeSpan patience)
+    // Only a refused connection proves that the request was not sent. A write may have been applied after any other error,
+    // including one that etcd returned.
+    private static LabAnswer Classify(Status status, bool timedOut) =>
+        status.DebugException switch
+        {
+            HttpRequestException
+            {
+                HttpRequestError: HttpRequestError.ConnectionError,
+                InnerException: SocketException { SocketErrorCode: SocketError.ConnectionRefused },
+            } => LabAnswer.Refused("no connection"),
+            var cause when timedOut || cause is OperationCanceledException => LabAnswer.Unknown("no answer"),
+            null => LabAnswer.Unknown(status.Detail),
+            _ => LabAnswer.Unknown("connection lost"),
+        };
+
+    private static async Task<Answer> SendAsync(EtcdClient client, Operation operation, CancellationToken cancel)
     {
-        using var late = new CancellationTokenSource(patience);
-        var (path, body) = RequestOf(operation);
-        try
+        switch (operation.Kind)
         {
-            using var content = new StringContent(body.ToJsonString(), Encoding.UTF8, "application/json");
-            using var reply = await _http.PostAsync($"{urls[_at]}/v3/kv/{path}", content, late.Token);
-            var text = await reply.Content.ReadAsStringAsync(late.Token);
-            // What an error says of a write is not clear enough to rest on: it may have been done.
-            return reply.IsSuccessStatusCode
-                ? LabAnswer.Done(AnswerOf(operation, JsonNode.Parse(text)!))
-                : LabAnswer.Unknown(ErrorOf(text, (int)reply.StatusCode));
-        }
-        catch (HttpRequestException e)
-            when (e.HttpRequestError == HttpRequestError.ConnectionError
-                && e.InnerException is SocketException { SocketErrorCode: SocketError.ConnectionRefused }
-            )
-        {
-            return LabAnswer.Refused("no connection");
-        }
-        catch (Exception e) when (e is HttpRequestException or OperationCanceledException or IOException)
-        {
-            return LabAnswer.Unknown(e is OperationCanceledException ? "no answer" : "connection lost");
+            case OperationKind.Get:
+                var range = await client.GetAsync(operation.Key, cancellationToken: cancel);
+                return range.Kvs is [var found]
+                    ? Answer.Got(found.Value.ToStringUtf8(), VersionOf(found.ModRevision))
+                    : Answer.Got(null);
+            case OperationKind.Put:
+                var put = await client.PutAsync(Put(operation), cancellationToken: cancel);
+                return Answer.Written(VersionOf(put.Header.Revision));
+            case OperationKind.CompareAndSetByVersion:
+                var txn = await client.TransactionAsync(CompareAndSet(operation), cancellationToken: cancel);
+                return txn.Succeeded ? Answer.Swapped(VersionOf(txn.Header.Revision)) : Answer.NotSwapped();
+            default:
+                throw new ArgumentException($"The lab's etcd client does not support {operation.Kind}.", nameof(operation));
         }
     }
 
-    private static (string Path, JsonObject Body) RequestOf(Operation operation) =>
-        operation.Kind switch
+    private static PutRequest Put(Operation operation) =>
+        new() { Key = ByteString.CopyFromUtf8(operation.Key), Value = ByteString.CopyFromUtf8(operation.Value) };
+
+    private static TxnRequest CompareAndSet(Operation operation) =>
+        new()
         {
-            OperationKind.Get => ("range", new JsonObject { ["key"] = Base64(operation.Key) }),
-            OperationKind.Put => ("put", Put(operation)),
-            OperationKind.CompareAndSetByVersion => (
-                "txn",
-                new JsonObject
+            Compare =
+            {
+                new Compare
                 {
-                    ["compare"] = new JsonArray(
-                        new JsonObject
-                        {
-                            ["key"] = Base64(operation.Key),
-                            ["target"] = "MOD",
-                            ["result"] = "EQUAL",
-                            ["mod_revision"] = (operation.ExpectedVersion?.Sequence ?? 0).ToString(CultureInfo.InvariantCulture),
-                        }
-                    ),
-                    ["success"] = new JsonArray(new JsonObject { ["request_put"] = Put(operation) }),
-                }
-            ),
-            _ => throw new ArgumentException($"The lab has no {operation.Kind} of etcd.", nameof(operation)),
+                    Key = ByteString.CopyFromUtf8(operation.Key),
+                    Target = Compare.Types.CompareTarget.Mod,
+                    Result = Compare.Types.CompareResult.Equal,
+                    ModRevision = (long)(operation.ExpectedVersion?.Sequence ?? 0),
+                },
+            },
+            Success = { new RequestOp { RequestPut = Put(operation) } },
         };
 
-    private static JsonObject Put(Operation operation) =>
-        new() { ["key"] = Base64(operation.Key), ["value"] = Base64(operation.Value!) };
-
-    private static Answer AnswerOf(Operation operation, JsonNode reply)
-    {
-        var revision = VersionOf(reply["header"]!["revision"]);
-        return operation.Kind switch
-        {
-            OperationKind.Get when reply["kvs"] is JsonArray { Count: > 0 } found => Answer.Got(
-                Encoding.UTF8.GetString(Convert.FromBase64String((string)found[0]!["value"]!)),
-                VersionOf(found[0]!["mod_revision"])
-            ),
-            OperationKind.Get => Answer.Got(null),
-            OperationKind.Put => Answer.Written(revision),
-            _ => (bool?)reply["succeeded"] == true ? Answer.Swapped(revision) : Answer.NotSwapped(),
-        };
-    }
-
-    private static HistoryVersion VersionOf(JsonNode? number) =>
-        HistoryVersion.Of(ulong.Parse((string)number!, CultureInfo.InvariantCulture));
-
-    private static string ErrorOf(string text, int status)
-    {
-        try
-        {
-            return (string?)JsonNode.Parse(text)?["error"] ?? $"HTTP {status}";
-        }
-        catch (JsonException)
-        {
-            return $"HTTP {status}";
-        }
-    }
-
-    private static string Base64(string text) => Convert.ToBase64String(Encoding.UTF8.GetBytes(text));
+    private static HistoryVersion VersionOf(long revision) => HistoryVersion.Of((ulong)revision);
 }

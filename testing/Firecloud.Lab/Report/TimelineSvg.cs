@@ -1,110 +1,118 @@
-// TimelineSvg.cs - one scenario as a picture: a band per client with the operations done in each tenth of a second, errors below
-// them, and gaps marked; faults are shaded, and where a client did not have to be served its band is grey.
-using System.Globalization;
-using System.Security;
-using System.Text;
+// TimelineSvg.cs - draws one scenario with one band per client. The x axis is in seconds. On the y axis each band is one unit
+// high: the band of client n extends from -n down to -(n + 1), and the fault labels are above 0.
+using ScottPlot;
+using ScottPlot.TickGenerators;
 
 namespace Firecloud.Lab;
 
-/// <summary>Draws timelines.</summary>
+/// <summary>Draws the throughput, errors and gaps of each client, together with the injected faults.</summary>
 internal static class TimelineSvg
 {
-    private const int Left = 60;
-    private const int Width = 1000;
-    private const int Band = 56;
-    private const int Top = 74;
+    private const int WidthPixels = 1080;
+    private const int BandPixels = 56;
+    private const int TitleAndAxisPixels = 90;
+    private const int FaultLabelRows = 3;
     private const long BucketUs = 100_000;
-    private const long GapShownUs = 100_000;
+    private const long MinGapUs = 100_000;
 
-    /// <summary>The picture of a result that still has its timeline.</summary>
+    private static readonly Color DoneColor = Color.FromHex("#3a7d44");
+    private static readonly Color ErrorColor = Color.FromHex("#c0392b");
+    private static readonly Color FaultColor = Color.FromHex("#935116");
+    private static readonly Color UnhealthyColor = Color.FromHex("#fbe3c0");
+    private static readonly Color NotRequiredColor = Color.FromHex("#cccccc").WithAlpha(0.5);
+
+    /// <summary>Renders a result as an SVG document. The result must still have its timeline.</summary>
     public static string Draw(ScenarioResult result)
     {
-        var line = result.Timeline!;
+        var timeline = result.Timeline!;
         var clients = result.Clients.Count;
-        var height = Top + clients * Band + 30;
-        var svg = new Svg(line.EndUs);
-        svg.Add(
-            $"<svg xmlns='http://www.w3.org/2000/svg' width='{Left + Width + 20}' height='{height}' font-family='sans-serif' font-size='11'>"
-        );
-        svg.Add(
-            $"<rect width='100%' height='100%' fill='white'/><text x='8' y='18' font-size='14'>{SecurityElement.Escape($"{result.Scenario} ({result.Name}): {result.About}")}</text>"
-        );
-        foreach (var span in line.Expectations.Sick)
-            svg.Box(span, Top, clients * Band, "#fbe3c0");
+        using var plot = SvgRenderer.CreatePlot();
+        plot.Title($"{result.Scenario} ({result.Name}): {result.About}", size: 14);
+        plot.XLabel($"seconds; green: operations per 0.1 s, red: refused or unknown, black: gap over {MinGapUs / 1000} ms", 12);
+        plot.HideGrid();
+        foreach (var span in timeline.Expectations.Sick)
+            AddBox(plot, span, -clients, 0, UnhealthyColor);
+        var labels = new NumericManual();
         for (var client = 0; client < clients; client++)
-            DrawClient(svg, line, client, result.Clients[client].Client);
-        DrawFaults(svg, line, clients);
-        for (var second = 0; second * 1_000_000L <= line.EndUs; second++)
         {
-            svg.Add(
-                $"<text x='{svg.X(second * 1_000_000L)}' y='{Top + clients * Band + 14}' text-anchor='middle' fill='#555'>{second}</text>"
-            );
+            var peakPerSecond = AddClient(plot, timeline, client);
+            labels.AddMajor(-client - 0.5, $"{result.Clients[client].Client}\n{peakPerSecond}/s");
         }
-        svg.Add(
-            $"<text x='{Left + Width}' y='{height - 4}' text-anchor='end' fill='#555'>seconds; bars: operations done per 0.1 s, red: refused or unknown, black line: gap over {GapShownUs / 1000} ms</text></svg>"
-        );
-        return svg.ToString();
+        plot.Axes.Left.TickGenerator = labels;
+        plot.Axes.Left.MajorTickStyle.Length = 0;
+        AddFaults(plot, timeline, clients);
+        plot.Axes.SetLimits(0, Seconds(timeline.EndUs), -clients, 1);
+        return SvgRenderer.Render(plot, WidthPixels, TitleAndAxisPixels + (clients + 1) * BandPixels);
     }
 
-    private static void DrawClient(Svg svg, Timeline line, int client, string name)
+    // Returns the rate of the tallest bar in operations per second.
+    private static long AddClient(Plot plot, Timeline timeline, int client)
     {
-        var (top, bottom) = (Top + client * Band, Top + (client + 1) * Band - 14);
-        var own = line.Samples.Where(s => s.Client == client && s.ReturnUs >= 0).ToList();
-        var served = line.Expectations.Of(client);
-        foreach (var span in Missing(served, line.EndUs))
-            svg.Box(span, top, Band, "#cccccc", 0.5);
-        var done = Buckets(own.Where(s => s.IsDone), line.EndUs);
-        var wrong = Buckets(own.Where(s => !s.IsDone), line.EndUs);
-        var most = Math.Max(1, done.Max());
+        var baseline = -client - 0.75;
+        foreach (var span in Complement(timeline.Expectations.Of(client), timeline.EndUs))
+            AddBox(plot, span, -client - 1, -client, NotRequiredColor);
+        var samples = timeline.Samples.Where(s => s.Client == client && s.ReturnUs >= 0).ToList();
+        var done = CountPerBucket(samples.Where(s => s.IsDone), timeline.EndUs);
+        var errors = CountPerBucket(samples.Where(s => !s.IsDone), timeline.EndUs);
+        var peak = Math.Max(1, done.Max());
         for (var i = 0; i < done.Length; i++)
         {
+            var bucket = new Span(i * BucketUs, (i + 1) * BucketUs);
             if (done[i] > 0)
-                svg.Bar(i, bottom, (Band - 20) * done[i] / (double)most, "#3a7d44");
-            if (wrong[i] > 0)
-                svg.Bar(i, bottom + 10, 8, "#c0392b");
+                AddBox(plot, bucket, baseline, baseline + 0.65 * done[i] / peak, DoneColor);
+            if (errors[i] > 0)
+                AddBox(plot, bucket, baseline - 0.2, baseline - 0.05, ErrorColor);
         }
-        var last = 0L;
-        foreach (var time in own.Where(s => s.IsDone).Select(s => s.ReturnUs).Append(line.EndUs))
+        var previousUs = 0L;
+        foreach (var returnUs in samples.Where(s => s.IsDone).Select(s => s.ReturnUs).Append(timeline.EndUs))
         {
-            if (time - last >= GapShownUs)
-                svg.Gap(last, time, bottom + 3);
-            last = time;
+            if (returnUs - previousUs >= MinGapUs)
+                AddBox(plot, new Span(previousUs, returnUs), baseline - 0.08, baseline - 0.04, Colors.Black);
+            previousUs = returnUs;
         }
-        svg.Add(
-            $"<line x1='{Left}' x2='{Left + Width}' y1='{bottom}' y2='{bottom}' stroke='#999'/><text x='{Left - 8}' y='{bottom}' text-anchor='end' font-size='13'>{name}</text>"
-        );
-        svg.Add($"<text x='{Left - 8}' y='{bottom + 12}' text-anchor='end' fill='#777'>{most * 10}/s</text>");
+        plot.Add.HorizontalLine(baseline, 1, Colors.Gray);
+        return peak * 1_000_000L / BucketUs;
     }
 
-    private static void DrawFaults(Svg svg, Timeline line, int clients)
+    private static void AddFaults(Plot plot, Timeline timeline, int clients)
     {
-        var row = 0;
-        foreach (var group in line.Changes.GroupBy(c => c.BeginUs))
+        foreach (var (index, faults) in timeline.Changes.GroupBy(c => c.BeginUs).Index())
         {
-            var text = string.Join("; ", group.Select(c => c.Fault.Text).Distinct());
-            var x = svg.X(group.Key);
-            svg.Add(
-                $"<line x1='{x}' x2='{x}' y1='{Top - 4}' y2='{Top + clients * Band}' stroke='#b9770e' stroke-dasharray='3,3'/>"
-            );
-            svg.Add($"<text x='{x}' y='{34 + row % 3 * 13}' fill='#935116'>{SecurityElement.Escape(text)}</text>");
-            row++;
+            // Consecutive labels use different rows, so that they do not overlap.
+            var (x, y) = (Seconds(faults.Key), 0.95 - 0.3 * (index % FaultLabelRows));
+            var marker = plot.Add.Line(x, -clients, x, y);
+            marker.LineColor = FaultColor;
+            marker.LinePattern = LinePattern.Dotted;
+            var label = plot.Add.Text(string.Join("; ", faults.Select(c => c.Fault.Text).Distinct()), x, y);
+            label.LabelFontColor = FaultColor;
+            label.LabelFontSize = 11;
+            label.LabelAlignment = Alignment.UpperLeft;
+            label.LabelOffsetX = 3;
         }
     }
 
-    private static IEnumerable<Span> Missing(IReadOnlyList<Span> served, long endUs)
+    private static void AddBox(Plot plot, Span span, double bottom, double top, Color color)
     {
-        var last = 0L;
-        foreach (var span in served.Where(s => s.ToUs > 0))
-        {
-            if (span.FromUs > last)
-                yield return new Span(last, span.FromUs);
-            last = span.ToUs;
-        }
-        if (last < endUs)
-            yield return new Span(last, endUs);
+        var box = plot.Add.Rectangle(Seconds(span.FromUs), Seconds(span.ToUs), bottom, top);
+        box.FillColor = color;
+        box.LineWidth = 0;
     }
 
-    private static int[] Buckets(IEnumerable<Sample> samples, long endUs)
+    // Returns the intervals between 0 and endUs that the sorted spans do not cover.
+    private static IEnumerable<Span> Complement(IReadOnlyList<Span> spans, long endUs)
+    {
+        var previousUs = 0L;
+        foreach (var span in spans.Where(s => s.ToUs > 0))
+        {
+            if (span.FromUs > previousUs)
+                yield return new Span(previousUs, span.FromUs);
+            previousUs = span.ToUs;
+        }
+        if (previousUs < endUs)
+            yield return new Span(previousUs, endUs);
+    }
+
+    private static int[] CountPerBucket(IEnumerable<Sample> samples, long endUs)
     {
         var buckets = new int[endUs / BucketUs + 1];
         foreach (var sample in samples)
@@ -112,28 +120,5 @@ internal static class TimelineSvg
         return buckets;
     }
 
-    private sealed class Svg(long endUs)
-    {
-        private readonly StringBuilder _text = new();
-
-        public void Add(FormattableString text) => _text.AppendLine(text.ToString(CultureInfo.InvariantCulture));
-
-        public string X(long us) =>
-            (Left + Width * Math.Clamp(us, 0, endUs) / (double)endUs).ToString("0.0", CultureInfo.InvariantCulture);
-
-        public void Box(Span span, int top, int height, string color, double opacity = 1) =>
-            Add(
-                $"<rect x='{X(span.FromUs)}' y='{top}' width='{Math.Max(0.5, Width * (Math.Min(span.ToUs, endUs) - Math.Max(0, span.FromUs)) / (double)endUs):0.0}' height='{height}' fill='{color}' fill-opacity='{opacity}'/>"
-            );
-
-        public void Bar(int bucket, int bottom, double height, string color) =>
-            Add(
-                $"<rect x='{X(bucket * BucketUs)}' y='{bottom - height:0.0}' width='{Math.Max(1, Width * BucketUs / (double)endUs - 0.5):0.0}' height='{height:0.0}' fill='{color}'/>"
-            );
-
-        public void Gap(long fromUs, long toUs, int y) =>
-            Add($"<line x1='{X(fromUs)}' x2='{X(toUs)}' y1='{y}' y2='{y}' stroke='black' stroke-width='2'/>");
-
-        public override string ToString() => _text.ToString();
-    }
+    private static double Seconds(long us) => us / 1e6;
 }

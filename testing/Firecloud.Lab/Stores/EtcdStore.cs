@@ -1,19 +1,22 @@
-// EtcdStore.cs - members of etcd with its default settings (heartbeat 100 ms, election 1 s). Clients use its gateway of HTTP and
-// JSON, which every member serves on its client port: https://etcd.io/docs/v3.4/dev-guide/api_grpc_gateway/
+// EtcdStore.cs - runs etcd members with the default settings (heartbeat 100 ms, election timeout 1 s).
 using System.Diagnostics;
 using System.Globalization;
-using System.Text.Json;
+using Etcdserverpb;
 
 namespace Firecloud.Lab;
 
 /// <summary>Members of etcd.</summary>
 internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(network, members)
 {
+    private static readonly TimeSpan AdminTimeout = TimeSpan.FromSeconds(5);
+
     private readonly HashSet<int> _replaced = [];
 
     public override IReadOnlyList<int> Votes { get; } = [.. Enumerable.Repeat(1, members)];
 
     public override bool Counts => false;
+
+    private static DateTime AdminDeadline => DateTime.UtcNow + AdminTimeout;
 
     public override ProcessStartInfo Start(int member)
     {
@@ -29,11 +32,11 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
     // As its documentation says: a member whose disk is lost is removed, and added as a new one.
     public override async Task ReplaceAsync(int member)
     {
-        var other = ClientUrl((member + 1) % Members);
-        var lines = (await EtcdctlAsync(other, "member", "list")).Split('\n');
-        var id = lines.Single(l => l.Contains($" {Name(member)},", StringComparison.Ordinal)).Split(',')[0];
-        await EtcdctlAsync(other, "member", "remove", id);
-        await EtcdctlAsync(other, "member", "add", Name(member), $"--peer-urls={PeerUrl(member)}");
+        using var other = new EtcdEndpoint(ClientUrl((member + 1) % Members));
+        var list = await other.Client.MemberListAsync(new MemberListRequest(), deadline: AdminDeadline);
+        var id = list.Members.Single(m => m.Name == Name(member)).ID;
+        await other.Client.MemberRemoveAsync(new MemberRemoveRequest { ID = id }, deadline: AdminDeadline);
+        await other.Client.MemberAddAsync(new MemberAddRequest { PeerURLs = { PeerUrl(member) } }, deadline: AdminDeadline);
         _replaced.Add(member);
     }
 
@@ -57,13 +60,11 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
 
     public override async Task<int> MasterAsync()
     {
-        using var http = new HttpClient();
         for (var member = 0; member < Members; member++)
         {
-            using var reply = await http.PostAsync($"{ClientUrl(member)}/v3/maintenance/status", new StringContent("{}"));
-            using var status = JsonDocument.Parse(await reply.Content.ReadAsStringAsync());
-            var leader = status.RootElement.GetProperty("leader").GetString();
-            if (status.RootElement.GetProperty("header").GetProperty("member_id").GetString() == leader)
+            using var endpoint = new EtcdEndpoint(ClientUrl(member));
+            var status = await endpoint.Client.StatusAsync(new StatusRequest(), deadline: AdminDeadline);
+            if (status.Header.MemberId == status.Leader)
                 return member;
         }
         throw new InvalidOperationException("No member of etcd says that it leads.");
@@ -79,14 +80,4 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
     private string PeerUrl(int member) => $"http://{Network.Address(member)}:2380";
 
     private string ClientUrl(int member) => $"http://{Network.Address(member)}:2379";
-
-    private static async Task<string> EtcdctlAsync(string endpoint, params string[] arguments)
-    {
-        var info = Command.Program("etcdctl", ["--endpoints", endpoint, .. arguments]);
-        info.Environment["ETCDCTL_API"] = "3";
-        var finished = await Command.RunAsync(info);
-        return finished.ExitCode == 0
-            ? finished.Output
-            : throw new InvalidOperationException($"etcdctl {string.Join(' ', arguments)}: {finished.Errors}");
-    }
 }

@@ -1,7 +1,7 @@
 using System.Globalization;
+using dotnet_etcd;
 using Firecloud.Bench.Load;
 using Firecloud.Testing;
-using Grpc.Core;
 using Grpc.Net.Client;
 
 namespace Firecloud.Bench.Peers.Etcd;
@@ -76,10 +76,8 @@ internal sealed class EtcdServers : IPeer
         for (var i = 0; i < Members; i++)
         {
             using var channel = Channel(i);
-            await new EtcdConnection(channel.CreateCallInvoker(), new Dataset(1)).PutAsync(
-                "ready"u8.ToArray(),
-                "yes"u8.ToArray()
-            );
+            using var client = new EtcdClient(channel.CreateCallInvoker());
+            await client.PutAsync("ready", "yes");
         }
         return true;
     }
@@ -88,56 +86,4 @@ internal sealed class EtcdServers : IPeer
         GrpcChannel.ForAddress(Url(_ports[index % Members]), new GrpcChannelOptions { MaxReceiveMessageSize = null });
 
     private static string Url(int port) => string.Create(CultureInfo.InvariantCulture, $"http://127.0.0.1:{port}");
-}
-
-/// <summary>Calls by one channel of gRPC.</summary>
-internal sealed class EtcdConnection(CallInvoker invoker, Dataset data) : IConnection
-{
-    private static readonly Marshaller<byte[]> AsIs = Marshallers.Create<byte[]>(b => b, b => b);
-    private static readonly Method<byte[], byte[]> Put = Unary("Put");
-    private static readonly Method<byte[], byte[]> Range = Unary("Range");
-    private static readonly Method<byte[], byte[]> Txn = Unary("Txn");
-
-    public void Begin(Call call) => _ = RunAsync(call);
-
-    public ValueTask DisposeAsync() => ValueTask.CompletedTask;
-
-    /// <summary>Sets a key.</summary>
-    /// <exception cref="RpcException">It could not be done.</exception>
-    public Task PutAsync(byte[] key, byte[] value) => AskAsync(Put, EtcdMessages.Put(key, value));
-
-    private async Task RunAsync(Call call)
-    {
-        bool done;
-        try
-        {
-            var (key, value) = (data.Key(call.Key), data.Value(call.Key));
-            switch (call.Kind)
-            {
-                case Kind.Get:
-                    done = EtcdMessages.ValueLength(await AskAsync(Range, EtcdMessages.Range(key))) == data.Bytes;
-                    break;
-                case Kind.Put:
-                    await PutAsync(key, value);
-                    done = true;
-                    break;
-                default:
-                    done = EtcdMessages.Succeeded(await AskAsync(Txn, EtcdMessages.Swap(key, value, value)));
-                    break;
-            }
-        }
-        catch (RpcException)
-        {
-            done = false; // counted, and the load goes on
-        }
-        call.End(done);
-    }
-
-    private async Task<byte[]> AskAsync(Method<byte[], byte[]> method, byte[] request)
-    {
-        using var call = invoker.AsyncUnaryCall(method, null, default, request);
-        return await call.ResponseAsync;
-    }
-
-    private static Method<byte[], byte[]> Unary(string name) => new(MethodType.Unary, "etcdserverpb.KV", name, AsIs, AsIs);
 }

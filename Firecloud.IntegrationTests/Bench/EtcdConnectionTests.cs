@@ -1,0 +1,89 @@
+using Etcdserverpb;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers.Etcd;
+using Google.Protobuf;
+using Grpc.Core;
+using Grpc.Core.Interceptors;
+using Grpc.Net.Client;
+using Mvccpb;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Bench;
+
+/// <summary>Checks the requests that the benchmark sends to etcd and the responses that it counts as successes.</summary>
+public sealed class EtcdConnectionTests
+{
+    private static readonly Dataset Data = new(3);
+    private static readonly ByteString Key = ByteString.CopyFrom(Data.Key(0));
+    private static readonly ByteString Value = ByteString.CopyFrom(Data.Value(0));
+
+    [Theory]
+    [InlineData("abc", true)]
+    [InlineData("ab", false)]
+    [InlineData(null, false)]
+    public async Task Get_is_linearizable_and_succeeds_only_with_a_value_of_the_expected_length(string? value, bool expected)
+    {
+        var response = new RangeResponse();
+        if (value is not null)
+            response.Kvs.Add(new KeyValue { Value = ByteString.CopyFromUtf8(value) });
+        Assert.Equal((new RangeRequest { Key = Key, Serializable = false }, expected), await RunAsync(Kind.Get, response));
+    }
+
+    [Fact]
+    public async Task Put_sends_the_key_and_the_value() =>
+        Assert.Equal((new PutRequest { Key = Key, Value = Value }, true), await RunAsync(Kind.Put, new PutResponse()));
+
+    [Fact]
+    public async Task Put_is_not_retried_when_etcd_is_unavailable() => Assert.False((await RunAsync(Kind.Put, null)).Done);
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public async Task CompareAndSet_compares_the_value_and_reports_the_result(bool succeeded)
+    {
+        var (request, done) = await RunAsync(Kind.CompareAndSet, new TxnResponse { Succeeded = succeeded });
+        var txn = Assert.IsType<TxnRequest>(request);
+        var compare = Assert.Single(txn.Compare);
+        Assert.Equal((Compare.Types.CompareTarget.Value, Compare.Types.CompareResult.Equal), (compare.Target, compare.Result));
+        Assert.Equal((Key, Value), (compare.Key, compare.Value));
+        Assert.Equal(new PutRequest { Key = Key, Value = Value }, Assert.Single(txn.Success).RequestPut);
+        Assert.Equal(succeeded, done);
+    }
+
+    // Runs one call and asserts that it sent exactly one request. A null response stands for the status Unavailable.
+    private static async Task<(object Request, bool Done)> RunAsync(Kind kind, object? response)
+    {
+        var etcd = new FakeEtcd(response);
+        using var channel = GrpcChannel.ForAddress("http://unused.invalid");
+        await using var connection = new EtcdConnection(channel.Intercept(etcd), Data);
+        var caller = new Caller();
+        connection.Begin(new Call(caller) { Kind = kind });
+        var done = await caller.Done.Task.WaitAsync(TimeSpan.FromMinutes(1));
+        return (Assert.Single(etcd.Requests), done);
+    }
+
+    private sealed class Caller : ICaller
+    {
+        public TaskCompletionSource<bool> Done { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);
+
+        public void Ended(Call call, bool done) => Done.SetResult(done);
+    }
+
+    private sealed class FakeEtcd(object? response) : Interceptor
+    {
+        public List<object> Requests { get; } = [];
+
+        public override AsyncUnaryCall<TResponse> AsyncUnaryCall<TRequest, TResponse>(
+            TRequest request,
+            ClientInterceptorContext<TRequest, TResponse> context,
+            AsyncUnaryCallContinuation<TRequest, TResponse> continuation
+        )
+        {
+            Requests.Add(request);
+            var result = response is null
+                ? Task.FromException<TResponse>(new RpcException(new Status(StatusCode.Unavailable, "no leader")))
+                : Task.FromResult((TResponse)response);
+            return new(result, Task.FromResult(Metadata.Empty), () => Status.DefaultSuccess, () => Metadata.Empty, () => { });
+        }
+    }
+}

@@ -1,0 +1,90 @@
+using System.Net;
+using System.Net.Sockets;
+using System.Text;
+using Firecloud.Lab;
+using Firecloud.Testing.Checker;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Lab;
+
+/// <summary>Checks how the lab's etcd client classifies connection failures. TCP sockets act as the members.</summary>
+public sealed class EtcdLabClientTests
+{
+    private const string Value = "value-of-the-put";
+
+    private static readonly TimeSpan Timeout = TimeSpan.FromMinutes(1);
+    private static readonly Operation Put = Operation.Put(0, "key", Value);
+
+    [Fact]
+    public async Task Put_is_refused_while_the_member_is_down_and_the_next_put_reconnects_without_backoff()
+    {
+        using var member = Bind();
+        await using var client = new EtcdLabClient([UrlOf(member)]);
+        Assert.Equal(LabAnswer.Refused("no connection"), await client.RunAsync(Put, Timeout));
+
+        member.Listen();
+        var put = client.RunAsync(Put, Timeout);
+        (await ReceivePutAsync(member)).Dispose();
+        Assert.Equal(Outcome.Unknown, (await put).Answer.Outcome);
+    }
+
+    [Fact]
+    public async Task Put_is_unknown_and_not_retried_when_the_member_dies_after_receiving_it()
+    {
+        using var member = Bind();
+        member.Listen();
+        await using var client = new EtcdLabClient([UrlOf(member)]);
+        var put = client.RunAsync(Put, Timeout);
+        using (await ReceivePutAsync(member))
+            member.Close(); // A retry would now be refused, which would wrongly report the write as not applied.
+        Assert.Equal(LabAnswer.Unknown("connection lost"), await put);
+    }
+
+    [Fact]
+    public async Task Put_is_unknown_when_the_member_does_not_respond()
+    {
+        using var member = Bind();
+        member.Listen();
+        await using var client = new EtcdLabClient([UrlOf(member)]);
+        Assert.Equal(LabAnswer.Unknown("no answer"), await client.RunAsync(Put, TimeSpan.FromMilliseconds(100)));
+    }
+
+    [Fact]
+    public async Task Client_of_all_members_moves_to_the_next_member_only_after_it_reported_an_error()
+    {
+        using var down = Bind();
+        using var up = Bind();
+        up.Listen();
+        await using var client = new EtcdLabClient([UrlOf(down), UrlOf(up)]);
+        Assert.Equal(LabAnswer.Refused("no connection"), await client.RunAsync(Put, Timeout));
+
+        var put = client.RunAsync(Put, Timeout);
+        (await ReceivePutAsync(up)).Dispose();
+        Assert.Equal(Outcome.Unknown, (await put).Answer.Outcome);
+    }
+
+    // A bound socket reserves its port and refuses connections until it listens.
+    private static Socket Bind()
+    {
+        var socket = new Socket(AddressFamily.InterNetwork, SocketType.Stream, ProtocolType.Tcp);
+        socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
+        return socket;
+    }
+
+    private static string UrlOf(Socket member) => $"http://{member.LocalEndPoint}";
+
+    // Accepts a connection and returns it once the value of the put has arrived.
+    private static async Task<Socket> ReceivePutAsync(Socket member)
+    {
+        var connection = await member.AcceptAsync().WaitAsync(Timeout);
+        var buffer = new byte[4096];
+        var length = 0;
+        while (!Encoding.Latin1.GetString(buffer, 0, length).Contains(Value, StringComparison.Ordinal))
+        {
+            var received = await connection.ReceiveAsync(buffer.AsMemory(length));
+            Assert.NotEqual(0, received);
+            length += received;
+        }
+        return connection;
+    }
+}
