@@ -58,6 +58,7 @@ runc runc
 docker-registry docker-registry
 TABLE
     /usr/bin/python3 -c "import redis" 2> /dev/null || say python3-redis
+    compgen -G "/usr/share/fonts/*/*" > /dev/null || say fonts-liberation
 }
 
 # RUNLEVEL=1 prevents a package from starting its service.
