@@ -13,7 +13,7 @@ public static class FirecloudHosting
     /// <summary>Says where the nodes are. The system itself stays as it is: see <see cref="FirecloudClient"/>.</summary>
     /// <param name="builder">The system's.</param>
     /// <param name="nodes">host:port of one node or more; the others are learnt from it.</param>
-    /// <param name="options">How the client behaves; only the secret and AllowInsecure count here.</param>
+    /// <param name="options">The client options. Only Secret, AllowInsecure and FastPath are used.</param>
     /// <param name="lease">The times of <see cref="FirecloudLease"/>, where Akka's are not wanted.</param>
     public static AkkaConfigurationBuilder WithFirecloud(
         this AkkaConfigurationBuilder builder,
@@ -26,6 +26,7 @@ public static class FirecloudHosting
         var secret = options?.Secret is { } text ? $"secret = {ClientSystem.Quoted(text)}\n" : "";
         return builder.AddHocon(
             $"{SystemClient.Section} {{\nnodes = [{string.Join(", ", nodes.Select(ClientSystem.Quoted))}]\n{secret}"
+                + (options?.FastPath == false ? "fast-path = off\n" : "")
                 + $"allow-insecure = {(options?.AllowInsecure == true ? "on" : "off")}\n}}",
             HoconAddMode.Prepend
         );

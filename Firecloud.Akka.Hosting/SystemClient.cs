@@ -14,7 +14,7 @@ public sealed class SystemClient : IExtension
     internal const string Section = "akka.firecloud";
 
     private static readonly Config Defaults = ConfigurationFactory.ParseString(
-        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off }}"
+        $"{Section} {{ nodes = [], secret = \"\", allow-insecure = off, fast-path = on }}"
     );
 
     private SystemClient(ActorSystem system)
@@ -32,12 +32,8 @@ public sealed class SystemClient : IExtension
         var options = new FirecloudClientOptions
         {
             Secret = secret.Length == 0 ? null : secret,
-            AllowInsecure = config.GetString("allow-insecure") switch
-            {
-                "on" or "true" or "yes" => true,
-                "off" or "false" or "no" => false,
-                _ => throw SettingTypes.Mismatch($"{Section}.allow-insecure", config.GetValue("allow-insecure"), "on or off"),
-            },
+            AllowInsecure = IsOn(config, "allow-insecure"),
+            FastPath = IsOn(config, "fast-path"),
         };
         Client = FirecloudClient.For(system, options, [.. nodes]);
     }
@@ -46,6 +42,14 @@ public sealed class SystemClient : IExtension
     public FirecloudClient Client { get; }
 
     internal static SystemClient Of(ActorSystem system) => system.WithExtension<SystemClient, Provider>();
+
+    private static bool IsOn(Config config, string key) =>
+        config.GetString(key) switch
+        {
+            "on" or "true" or "yes" => true,
+            "off" or "false" or "no" => false,
+            _ => throw SettingTypes.Mismatch($"{Section}.{key}", config.GetValue(key), "on or off"),
+        };
 
     private sealed class Provider : ExtensionIdProvider<SystemClient>
     {

@@ -27,6 +27,7 @@ internal static class ClientSystem
                 {{(options.Log is null ? "" : "akka.loggers = []")}}
                 akka.coordinated-shutdown.run-by-clr-shutdown-hook = off
                 akka.remote.firecloud-udp.allow-insecure = {{(options.AllowInsecure ? "on" : "off")}}
+                akka.remote.firecloud-udp.fast-path = {{(options.FastPath ? "on" : "off")}}
                 akka.remote.firecloud-udp.secrets = [{{(options.Secret is null ? "" : Quoted(options.Secret))}}]
                 """
             )

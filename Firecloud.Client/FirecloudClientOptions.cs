@@ -55,6 +55,12 @@ public sealed record FirecloudClientOptions
     public bool AllowInsecure { get; init; }
 
     /// <summary>
+    /// Whether messages bypass Akka.Remote's mailboxes. The default is true. This option applies to a client that creates its own
+    /// ActorSystem. An application's ActorSystem uses the setting akka.remote.firecloud-udp.fast-path instead.
+    /// </summary>
+    public bool FastPath { get; init; } = true;
+
+    /// <summary>
     /// Gets what goes wrong within the client, with its cause where there is one; normally the error stream does. Must not
     /// block or throw. Operations that fail say so by their answers.
     /// </summary>

@@ -11,13 +11,9 @@ namespace Firecloud.Transport;
 /// <param name="Bytes">The message, for who knows its layout.</param>
 public sealed record Frame(ReadOnlyMemory<byte> Bytes)
 {
-    // Akka writes a message right after it was serialized, on the same thread; where it can't, it does both again later.
-    [ThreadStatic]
-    private static Frame? _serialized;
-
     private ReadOnlyMemory<byte> _bytes = Bytes;
     private byte[]? _pooled;
-    private volatile bool _isWritten;
+    private volatile bool _isSerialized;
 
     /// <summary>One that came over the network.</summary>
     /// <param name="bytes">The message.</param>
@@ -44,22 +40,14 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
         ArrayPool<byte>.Shared.Return(array);
     }
 
-    /// <summary>Akka has written it to an association.</summary>
-    internal bool IsWritten => _isWritten;
+    /// <summary>Whether Akka has serialized this frame.</summary>
+    internal bool IsSerialized => _isSerialized;
 
     internal byte[] Serialize()
     {
-        _serialized = this;
+        _isSerialized = true;
         var isWhole = MemoryMarshal.TryGetArray(Bytes, out var array) && array.Count == array.Array!.Length;
         return isWhole ? array.Array! : Bytes.ToArray();
-    }
-
-    /// <summary>The frame that this thread has serialized last, if any, is written.</summary>
-    internal static void OnWritten()
-    {
-        if (_serialized is { } frame)
-            frame._isWritten = true;
-        _serialized = null;
     }
 }
 

@@ -4,10 +4,15 @@
 //
 // Either end may lack it: Akka writes and reads the same bytes. It also takes what comes before there is an association, what is
 // too large, and whatever is no frame.
+//
+// This fast path depends on Akka's internal envelope. All frames go through Akka.Remote if the setting fast-path is off or if
+// FastPathCheck finds that the loaded Akka.Remote uses a different envelope.
 using System.Collections.Concurrent;
 using System.Runtime.CompilerServices;
 using System.Text;
 using Akka.Actor;
+using Akka.Event;
+using Akka.Remote;
 using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Transport;
@@ -18,11 +23,15 @@ public sealed class FrameWays
     /// <summary>Akka's name of the dispatcher whose actors run on the thread that received something for them.</summary>
     public const string Lane = "akka.actor.firecloud-lane";
 
+    // With the fast path disabled, this many bytes may wait inside Akka.Remote for one peer before HasRoom returns false.
+    private const int MaxBacklogBytes = 1 << 20;
+
     private static readonly ConditionalWeakTable<ActorSystem, FrameWays> All = [];
 
     private readonly ExtendedActorSystem _system;
     private readonly ConcurrentDictionary<string, IActorRef> _doors = new();
     private readonly ConcurrentDictionary<Address, UdpAssociationHandle> _open = new();
+    private volatile Lazy<bool>? _isEnabled;
     private int _closings;
 
     private FrameWays(ExtendedActorSystem system) => _system = system;
@@ -36,6 +45,8 @@ public sealed class FrameWays
     public void Open(IActorRef actor)
     {
         ArgumentNullException.ThrowIfNull(actor);
+        if (!IsEnabled)
+            return;
         foreach (var path in PathsOf(actor))
             _doors[path] = actor;
     }
@@ -64,7 +75,22 @@ public sealed class FrameWays
     /// Whether who is at an address has taken most of what was sent there. More would go to Akka, which keeps whatever it is
     /// given.
     /// </summary>
-    internal bool HasRoom(Address address) => HandleTo(address) is not { HasRoom: false };
+    /// <remarks>With the fast path enabled no backlog is allowed, because the fast path resumes only when it is empty.</remarks>
+    internal bool HasRoom(Address address) => HandleTo(address)?.HasRoom(IsEnabled ? 0 : MaxBacklogBytes) ?? true;
+
+    /// <summary>Whether frames bypass Akka.Remote.</summary>
+    /// <remarks>
+    /// The first read runs the self-check. The check cannot run while the transport starts, because Akka's decoder needs the
+    /// address that the transport returns.
+    /// </remarks>
+    internal bool IsEnabled => _isEnabled is { Value: true };
+
+    /// <summary>Returns the reason why the fast path is unsafe, or null. Tests replace it before the first use.</summary>
+    internal Func<ExtendedActorSystem, string?> SelfCheck { get; set; } = FastPathCheck.Run;
+
+    /// <summary>Enables the fast path, provided that the self-check passes.</summary>
+    /// <param name="log">Receives a warning if the self-check fails.</param>
+    internal void Enable(ILoggingAdapter log) => _isEnabled = new Lazy<bool>(() => PassesSelfCheck(log));
 
     /// <summary>How many actors were closed: what was found before the last one may be wrong.</summary>
     internal int Closings => Volatile.Read(ref _closings);
@@ -89,6 +115,30 @@ public sealed class FrameWays
         _open.TryRemove(new KeyValuePair<Address, UdpAssociationHandle>(AkkaAddress(handle), handle));
 
     internal UdpAssociationHandle? HandleTo(Address address) => _open.GetValueOrDefault(address);
+
+    private bool PassesSelfCheck(ILoggingAdapter log)
+    {
+        string? failure;
+        try
+        {
+            failure = SelfCheck(_system);
+        }
+        catch (Exception e)
+        {
+            failure = $"{e.GetType().Name}: {e.Message}";
+        }
+        if (failure is null)
+            return true;
+        log.Warning(
+            "F117 The fast path is disabled because its self-check against Akka.Remote {0} failed ({1}). All messages go through "
+                + "Akka.Remote, which is slower. Use the Akka.NET version that this Firecloud release was built with, "
+                + "or set {2}.fast-path = off.",
+            typeof(RemoteSettings).Assembly.GetName().Version,
+            failure,
+            UdpSettings.Section
+        );
+        return false;
+    }
 
     private static Address AkkaAddress(UdpAssociationHandle handle) =>
         handle.RemoteAddress.WithProtocol("akka." + UdpTransport.Scheme);

@@ -42,6 +42,8 @@ internal sealed class UdpNode
         Clients = settings.Ring is null ? null : new ClientBudgets(settings.ClientBufferBytes);
         Peers = PeerDirectory.Of(system);
         Frames = FrameWays.Of(system);
+        if (settings.FastPath)
+            Frames.Enable(log);
         News = new PeerNews(system, log, settings);
         Links = new LinkTable(this);
         _faults = new LinkFaults(settings.FaultSeed);

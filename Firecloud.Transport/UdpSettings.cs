@@ -62,6 +62,7 @@ internal sealed class UdpSettings
         ReceiveBufferBytes = (int)Bytes("receive-buffer", 64 * 1024, 1 << 30);
         SendBufferBytes = (int)Bytes("send-buffer", 64 * 1024, 1 << 30);
         DatagramsPerCall = (int)Whole("datagrams-per-call", 1, SendBatch.Most);
+        FastPath = OnOff("fast-path");
         FaultSeed = (int)Whole("fault-seed", 0, int.MaxValue);
         Members = [.. Strings("members").Select(CheckedPeer)];
         if (Members.Count > ProbePayload.MaxMembers)
@@ -130,6 +131,9 @@ internal sealed class UdpSettings
     public int SendBufferBytes { get; }
     public int DatagramsPerCall { get; }
     public int FaultSeed { get; }
+
+    /// <summary>Whether frames may bypass Akka.Remote's mailboxes.</summary>
+    public bool FastPath { get; }
 
     /// <summary>"host:port" in lower case, by number.</summary>
     /// <remarks>Others take their places when members change.</remarks>

@@ -37,10 +37,12 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     public CoordinatorActor(NodeContext node)
     {
         _node = node;
-        _replies = new WaitingReplies(FrameWays.Of(Context.System).HasRoom, (gateway, batch) =>
+        var ways = FrameWays.Of(Context.System);
+        _replies = new WaitingReplies(ways.HasRoom, (gateway, batch) =>
         {
             _traces.End(batch);
-            _node.EncodeToSend(batch).SendTo(gateway, Self);
+            // A request that Akka delivered has a plain reference as its sender. HasRoom counts only frames sent through To.
+            _node.EncodeToSend(batch).SendTo(ways.To(gateway), Self);
         });
         var settings = node.Settings;
         var limits = new CoordinatorLimits(settings.Gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)

@@ -8,18 +8,25 @@ namespace Firecloud.Transport.Remoting;
 /// <param name="actor">As Akka has it.</param>
 internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
 {
-    private readonly byte[] _path = Encoding.UTF8.GetBytes(actor.Path.ToSerializationFormat());
+    private readonly byte[] _path = PathOfRecipient(actor);
+    private readonly bool _isEnabled = ways.IsEnabled;
     private Known? _sender;
-    private Frame? _atAkka;
+
+    // The backlog that took this reference's most recent frame through Akka, or null if no frame has gone through Akka.
+    private volatile AkkaBacklog? _backlog;
 
     /// <inheritdoc/>
     public override ActorPath Path => actor.Path;
 
+    /// <summary>Returns the path of a remote actor as an envelope contains it.</summary>
+    public static byte[] PathOfRecipient(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
+
     /// <summary>Sends a frame on the short way; false where Akka has to take it.</summary>
     /// <remarks>What Akka was given before must not be overtaken: coordinators drop what comes out of order.</remarks>
     public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender) =>
-        ways.HandleTo(actor.Path.Address) is { TakesFrames: true } handle
-        && Volatile.Read(ref _atAkka) is not { IsWritten: false }
+        _isEnabled
+        && ways.HandleTo(actor.Path.Address) is { TakesFrames: true } handle
+        && (_backlog is not { } backlog || backlog == handle.Backlog)
         && handle.TryWrite(FrameEnvelope.Write(_path, sender is null ? [] : PathOf(sender), frame));
 
     /// <inheritdoc/>
@@ -32,10 +39,10 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        var own = new Frame(frame.Bytes);
-        Volatile.Write(ref _atAkka, own);
-        ways.HandleTo(actor.Path.Address)?.LineUpBehind(own);
-        actor.Tell(own, sender);
+        // Without an association nothing reports when this frame is written, so the next frame must follow it through Akka.
+        var backlog = ways.HandleTo(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
+        backlog.Send(actor, new Frame(frame.Bytes), sender);
+        _backlog = backlog;
     }
 
     private byte[] PathOf(IActorRef sender)

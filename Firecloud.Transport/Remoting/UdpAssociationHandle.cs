@@ -21,7 +21,6 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     private long _earlyBytes;
     private bool _isOpen; // for frames; only Akka's writer
     private volatile bool _akkaWaits;
-    private volatile Frame? _lastAtAkka;
     private volatile bool _ended;
 
     public UdpAssociationHandle(
@@ -50,6 +49,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <summary>Microseconds.</summary>
     public long OpenedAtUs { get; }
 
+    /// <summary>The frames for this association that wait inside Akka.Remote.</summary>
+    public AkkaBacklog Backlog { get; } = new();
+
     public bool IsClaimed => ReadHandlerSource.Task.IsCompleted;
 
     /// <inheritdoc/>
@@ -63,7 +65,7 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         _akkaWaits = !_owner.Write(_association, payload.Memory, isFrame: false);
         if (_akkaWaits)
             return false;
-        Frame.OnWritten();
+        Backlog.OnWritten(payload.Span);
         // Of two associations that were opened at the same time Akka reads only the one that the other side writes to. It
         // acknowledges on either.
         if (!_isOpen && FrameEnvelope.IsForActor(payload.Span))
@@ -78,20 +80,18 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     /// <summary>Whether frames may go past Akka now.</summary>
     /// <remarks>Not while Akka waits for room: they would take it, and what Akka holds would come too late or never.</remarks>
-    public bool TakesFrames => !_ended && !_akkaWaits && _lastAtAkka is not { IsWritten: false };
+    public bool TakesFrames => !_ended && !_akkaWaits && Backlog.IsEmpty;
 
     /// <summary>See <see cref="FrameWays.HasRoom"/>.</summary>
-    public bool HasRoom => TakesFrames ? _association.Sender.HasRoom : _ended;
+    /// <param name="maxBacklogBytes">The max number of bytes that may wait inside Akka.Remote.</param>
+    public bool HasRoom(long maxBacklogBytes) =>
+        _ended || (!_akkaWaits && _association.Sender.HasRoom && Backlog.Bytes <= maxBacklogBytes);
 
     /// <summary>Sends a message past Akka, from the calling thread.</summary>
     /// <param name="message">Of <see cref="FrameEnvelope.Write"/>.</param>
     /// <returns>False where only Akka can say what is to be done with it.</returns>
     public bool TryWrite(ArraySegment<byte> message) =>
         message.Count <= _maxMessageBytes && _owner.Write(_association, message, isFrame: true);
-
-    /// <summary>Sends no more frames past Akka until it has written this one.</summary>
-    /// <param name="frame">Given to Akka next.</param>
-    public void LineUpBehind(Frame frame) => _lastAtAkka = frame;
 
     /// <inheritdoc/>
     [Obsolete("Akka's own; use the overload with a reason")]

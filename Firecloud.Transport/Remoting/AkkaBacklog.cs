@@ -1,0 +1,48 @@
+// AkkaBacklog.cs - tracks the frames that wait inside Akka.Remote for one association. Akka keeps messages to one address in
+// order, so the backlog is empty once the most recent frame has been written. That frame is recognized by its content, so it does
+// not matter which threads Akka uses to serialize and to write it.
+using Akka.Actor;
+
+namespace Firecloud.Transport.Remoting;
+
+/// <summary>The frames that were passed to Akka.Remote and have not reached their association yet. Thread-safe.</summary>
+internal sealed class AkkaBacklog
+{
+    private readonly Lock _gate = new();
+    private volatile Frame? _last;
+    private long _bytes;
+
+    /// <summary>Whether Akka has written every frame, so that a frame on the fast path overtakes none.</summary>
+    public bool IsEmpty => _last is null;
+
+    /// <summary>An upper bound on the bytes of frames that Akka has not serialized yet.</summary>
+    /// <remarks>Serialized frames do not count, because Akka drops an oversized frame after serializing it.</remarks>
+    public long Bytes => _last is { IsSerialized: false } ? Volatile.Read(ref _bytes) : 0;
+
+    /// <summary>Sends a frame through Akka.Remote and adds it to the backlog.</summary>
+    /// <param name="recipient">Akka's own reference to the remote actor.</param>
+    /// <param name="frame">A frame that is sent only once.</param>
+    /// <param name="sender">The sender, or null.</param>
+    public void Send(IActorRef recipient, Frame frame, IActorRef? sender)
+    {
+        // The lock ensures that the frame recorded last is also the last one in Akka's mailbox.
+        lock (_gate)
+        {
+            Volatile.Write(ref _bytes, Bytes + frame.Bytes.Length);
+            _last = frame;
+            recipient.Tell(frame, sender);
+        }
+    }
+
+    /// <summary>Empties the backlog if a message that Akka has written contains the most recent frame.</summary>
+    public void OnWritten(ReadOnlySpan<byte> message)
+    {
+        if (_last is not { IsSerialized: true } last || message.IndexOf(last.Bytes.Span) < 0)
+            return;
+        lock (_gate)
+        {
+            if (ReferenceEquals(_last, last))
+                _last = null;
+        }
+    }
+}
