@@ -6,7 +6,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport;
 
-[Trait("Needs", "nodes")]
 public class ConformanceTests(ITestOutputHelper output)
 {
     [Fact]
@@ -24,31 +23,38 @@ public class ConformanceTests(ITestOutputHelper output)
     }
 
     [Fact]
-    public async Task Round_trips_and_throughput()
+    public Task Transport_delivers_every_message_of_a_burst_at_each_size() => MeasureAsync(percent: 5);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Transport_delivers_every_message_of_a_long_burst_at_each_size() => MeasureAsync(percent: 100);
+
+    private async Task MeasureAsync(int percent)
     {
         await using var a = UdpSystem.Start();
         await using var b = UdpSystem.Start();
-        var echo = await a.At(b, "echo").ResolveOne(TimeSpan.FromSeconds(5));
-        for (var i = 0; i < 500; i++)
+        var echo = await a.At(b, "echo").ResolveOne(UdpSystem.Timeout);
+        for (var i = 0; i < 5 * percent; i++)
             await echo.Ask<string>("x");
         var times = new List<double>();
-        for (var i = 0; i < 1_000; i++)
+        for (var i = 0; i < 10 * percent; i++)
         {
             var start = Stopwatch.GetTimestamp();
             await echo.Ask<string>("x");
             times.Add(Stopwatch.GetElapsedTime(start).TotalMicroseconds);
         }
         times.Sort();
-        output.WriteLine($"ask: p50 {times[500]:0} us, p99 {times[990]:0} us");
-        var recorder = await a.At(b, "recorder").ResolveOne(TimeSpan.FromSeconds(5));
-        foreach (var (size, count) in new[] { (64, 50_000), (1_024, 20_000), (16_384, 4_000), (262_144, 200) })
+        output.WriteLine($"ask: p50 {times[times.Count / 2]:0} us, p99 {times[times.Count * 99 / 100]:0} us");
+        var recorder = await a.At(b, "recorder").ResolveOne(UdpSystem.Timeout);
+        foreach (var (size, fullCount) in new[] { (64, 50_000), (1_024, 20_000), (16_384, 4_000), (262_144, 200) })
         {
+            var count = fullCount * percent / 100;
             b.Received.Clear();
             var body = new byte[size];
             var watch = Stopwatch.StartNew();
             for (var i = 0; i < count; i++)
                 recorder.Tell(body);
-            while (b.Received.Count < count && watch.Elapsed.TotalSeconds < 20)
+            while (b.Received.Count < count && watch.Elapsed < UdpSystem.Timeout)
                 await Task.Delay(1);
             Assert.True(b.Received.Count == count, $"{b.Received.Count} of {count} messages of {size} B; {await a.Peer(b)}");
             output.WriteLine(

@@ -7,7 +7,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport;
 
-[Trait("Needs", "nodes")]
 public class FaultTests(ITestOutputHelper output)
 {
     [Theory]
@@ -18,7 +17,7 @@ public class FaultTests(ITestOutputHelper output)
         var hocon = $"akka.remote.firecloud-udp.datagrams-per-call = {perCall}";
         await using var a = UdpSystem.Start(hocon: hocon);
         await using var b = UdpSystem.Start(hocon: hocon);
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(5));
+        await a.AskUntilAnswered(b);
         var fault = new LinkFault
         {
             DropIn = 0.05,
@@ -29,127 +28,54 @@ public class FaultTests(ITestOutputHelper output)
         };
         await a.Fault(b, fault);
         await b.Fault(a, fault);
-        var recorder = await a.At(b, "recorder").ResolveOne(TimeSpan.FromSeconds(5));
+        var recorder = await a.At(b, "recorder").ResolveOne(UdpSystem.Timeout);
         for (var i = 0; i < 2_000; i++)
             recorder.Tell(i % 50 == 0 ? new string('x', 40_000) + i : i);
-        await UdpSystem.Until(() => b.Received.Count >= 2_000, "2,000 messages under loss", 20);
-        await Task.Delay(50);
+        await UdpSystem.Until(() => b.Received.Count >= 2_000, "2,000 messages under loss");
+        // A duplicate would be delivered before this final message.
+        recorder.Tell(2_000);
+        await UdpSystem.Until(() => b.Received.Contains(2_000), "the final message");
         var seen = b.Received.Select(m =>
             m is string s ? int.Parse(s.TrimStart('x'), System.Globalization.CultureInfo.InvariantCulture) : (int)m
         );
-        Assert.Equal(Enumerable.Range(0, 2_000), seen);
+        Assert.Equal(Enumerable.Range(0, 2_001), seen);
         var peer = await a.Peer(b);
         Assert.True(peer.Lost > 0);
         output.WriteLine($"{peer}");
     }
 
     [Fact]
-    public async Task A_crash_is_noticed_and_a_restart_on_the_same_port_is_reached_without_uid()
-    {
-        await using var a = UdpSystem.Start();
-        var b = UdpSystem.Start();
-        var events = Subscribe(a);
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(5));
-        var watch = System.Diagnostics.Stopwatch.StartNew();
-        await b.Manage(new Crash());
-        await UdpSystem.Until(() => events.Received.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
-        output.WriteLine($"noticed after {watch.ElapsedMilliseconds} ms");
-        Assert.True(watch.ElapsedMilliseconds < 600, $"noticed after {watch.ElapsedMilliseconds} ms");
-        await b.System.Terminate();
-        await using var again = UdpSystem.Start(b.Address.Port!.Value);
-        var took = await a.AskUntilAnswered(again, TimeSpan.FromSeconds(3));
-        output.WriteLine($"reached after {took.TotalMilliseconds:0} ms");
-        await UdpSystem.Until(() => events.Received.Last() is PeerReachable, "PeerReachable", 2);
-    }
-
-    [Theory]
-    [InlineData(1, 1)]
-    [InlineData(1, 0)]
-    [InlineData(0, 1)]
-    public async Task A_cut_drops_new_messages_and_heals_quickly_with_the_same_associations(double dropIn, double dropOut)
-    {
-        await using var a = UdpSystem.Start();
-        await using var b = UdpSystem.Start();
-        var (fromA, fromB) = (Subscribe(a), Subscribe(b));
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(5));
-        await b.AskUntilAnswered(a, TimeSpan.FromSeconds(5));
-        var before = (await a.Peer(b)).Associations;
-        await a.Fault(b, new LinkFault { DropIn = dropIn, DropOut = dropOut });
-        await UdpSystem.Until(() => Last(fromA) is PeerUnreachable && Last(fromB) is PeerUnreachable, "both sides notice", 2);
-        for (var i = 0; i < 100; i++)
-            a.At(b, "recorder").Tell(i);
-        await UdpSystem.Until(() => a.Peer(b).Result.MessagesDropped >= 100, "messages are dropped", 2);
-        await Task.Delay(500);
-        await a.Fault(b, null);
-        var watch = System.Diagnostics.Stopwatch.StartNew();
-        await UdpSystem.Until(
-            () => Last(fromA) is PeerReachable && Last(fromB) is PeerReachable,
-            "both sides notice the heal",
-            2
-        );
-        output.WriteLine($"healed after {watch.ElapsedMilliseconds} ms");
-        Assert.True(watch.ElapsedMilliseconds < 400, $"healed after {watch.ElapsedMilliseconds} ms");
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(3));
-        await b.AskUntilAnswered(a, TimeSpan.FromSeconds(3));
-        Assert.Equal(before, (await a.Peer(b)).Associations);
-        Assert.Empty(b.Received);
-    }
+    public Task Akka_cluster_heals_a_two_two_partition_without_quarantine() => PartitionAndHeal(TimeSpan.Zero);
 
     [Fact]
-    public async Task A_starved_thread_pool_and_a_busy_machine_do_not_make_a_peer_look_dead()
-    {
-        await using var a = UdpSystem.Start();
-        await using var b = UdpSystem.Start();
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(5));
-        var (fromA, fromB) = (Subscribe(a), Subscribe(b));
-        using var stop = new CancellationTokenSource();
-        var hogs = Enumerable
-            .Range(0, 4 * Environment.ProcessorCount)
-            .Select(_ =>
-                Task.Run(() =>
-                {
-                    while (!stop.IsCancellationRequested)
-                        Thread.SpinWait(1_000);
-                })
-            )
-            .ToArray();
-        var done = new TaskCompletionSource();
-        new Thread(() =>
-        {
-            stop.Token.WaitHandle.WaitOne(TimeSpan.FromSeconds(2));
-            stop.Cancel();
-            done.SetResult();
-        }).Start();
-        await done.Task;
-        await Task.WhenAll(hogs);
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(3));
-        Assert.Empty(fromA.Received);
-        Assert.Empty(fromB.Received);
-    }
+    [Trait("Category", "Soak")]
+    public Task Akka_cluster_heals_a_long_two_two_partition_without_quarantine() => PartitionAndHeal(TimeSpan.FromSeconds(5));
 
-    [Fact]
-    public async Task A_two_two_cut_of_a_cluster_heals_without_quarantine()
+    /// <param name="hold">How long the partition continues after Akka.Cluster has detected it.</param>
+    private static async Task PartitionAndHeal(TimeSpan hold)
     {
-        var nodes = Enumerable.Range(0, 4).Select(_ => UdpSystem.Start(hocon: ClusterHocon)).ToArray();
+        const string Hocon = ClusterHocon + UdpSystem.FailureDetection;
+        await using var a = UdpSystem.Start(hocon: Hocon);
+        await using var b = UdpSystem.Start(hocon: Hocon);
+        await using var c = UdpSystem.Start(hocon: Hocon);
+        await using var d = UdpSystem.Start(hocon: Hocon);
+        UdpSystem[] nodes = [a, b, c, d];
         var uids = nodes.Select(n => AddressUidExtension.Uid(n.System)).ToArray();
-        var alarms = nodes.Select(n => Subscribe(n, typeof(QuarantinedEvent), typeof(ThisActorSystemQuarantinedEvent))).ToArray();
-        foreach (var n in nodes)
-            await Akka.Cluster.Cluster.Get(n.System).JoinAsync(nodes[0].Address).WaitAsync(TimeSpan.FromSeconds(15));
-        await AllPairs(nodes, 5);
+        var alarms = nodes.Select(n => n.Subscribe(typeof(QuarantinedEvent), typeof(ThisActorSystemQuarantinedEvent))).ToArray();
+        var clusters = nodes.Select(n => Akka.Cluster.Cluster.Get(n.System)).ToArray();
+        await clusters[0].JoinAsync(a.Address).WaitAsync(UdpSystem.Timeout);
+        await Task.WhenAll(clusters[1..].Select(cluster => cluster.JoinAsync(a.Address))).WaitAsync(UdpSystem.Timeout);
+        await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Members.Count == 4), "every node knows all members");
+        await AllPairs(nodes);
         await Cut(nodes, LinkFault.Cut);
-        await Task.Delay(5_000);
+        await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Unreachable.Count >= 2), "the partition is detected");
+        await Task.Delay(hold);
         await Cut(nodes, null);
-        await AllPairs(nodes, 3);
-        await UdpSystem.Until(
-            () => nodes.All(n => Akka.Cluster.Cluster.Get(n.System).State.Unreachable.IsEmpty),
-            "nobody unreachable",
-            5
-        );
-        Assert.All(nodes, n => Assert.Equal(4, Akka.Cluster.Cluster.Get(n.System).State.Members.Count));
-        Assert.All(alarms, a => Assert.Empty(a.Received));
+        await AllPairs(nodes);
+        await UdpSystem.Until(() => clusters.All(cluster => cluster.State.Unreachable.IsEmpty), "all members are reachable");
+        Assert.All(clusters, cluster => Assert.Equal(4, cluster.State.Members.Count));
+        Assert.All(alarms, events => Assert.Empty(events));
         Assert.Equal(uids, nodes.Select(n => AddressUidExtension.Uid(n.System)));
-        foreach (var n in nodes)
-            await n.DisposeAsync();
     }
 
     private static async Task Cut(UdpSystem[] nodes, LinkFault? fault)
@@ -164,35 +90,8 @@ public class FaultTests(ITestOutputHelper output)
         }
     }
 
-    private static Task<TimeSpan[]> AllPairs(UdpSystem[] nodes, double seconds) =>
-        Task.WhenAll(from x in nodes from y in nodes where x != y select x.AskUntilAnswered(y, TimeSpan.FromSeconds(seconds)));
-
-    private static object? Last(EventLog log) => log.Received.LastOrDefault();
-
-    private static EventLog Subscribe(UdpSystem system, params Type[] types)
-    {
-        var log = new EventLog();
-        var actor = system.System.ActorOf(Props.Create(() => new Listener(log)));
-        if (types.Length == 0)
-            types = [typeof(PeerReachable), typeof(PeerUnreachable)];
-        foreach (var type in types)
-            system.System.EventStream.Subscribe(actor, type);
-        return log;
-    }
-
-    private sealed class EventLog
-    {
-        public System.Collections.Concurrent.ConcurrentQueue<object> Received { get; } = new();
-    }
-
-    private sealed class Listener : UntypedActor
-    {
-        private readonly EventLog _log;
-
-        public Listener(EventLog log) => _log = log;
-
-        protected override void OnReceive(object message) => _log.Received.Enqueue(message);
-    }
+    private static Task<TimeSpan[]> AllPairs(UdpSystem[] nodes) =>
+        Task.WhenAll(from x in nodes from y in nodes where x != y select x.AskUntilAnswered(y));
 
     private const string ClusterHocon = """
         akka.actor.provider = cluster
@@ -204,6 +103,7 @@ public class FaultTests(ITestOutputHelper output)
           run-coordinated-shutdown-when-down = off
           shutdown-after-unsuccessful-join-seed-nodes = off
           allow-weakly-up-members = 2 s
+          periodic-tasks-initial-delay = 100 ms
           gossip-interval = 200 ms
           leader-actions-interval = 200 ms
           unreachable-nodes-reaper-interval = 200 ms

@@ -7,7 +7,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport;
 
-[Trait("Needs", "nodes")]
 public sealed class FrameWaysTests
 {
     internal const string Frames = """
@@ -159,7 +158,7 @@ public sealed class FrameWaysTests
         ((ExtendedActorSystem)system.System).Provider.ResolveActorRef($"{system.Address}/user/recorder");
 
     /// <summary>A reference to an actor that does not exist: what reaches it did not go by Akka's tree of actors.</summary>
-    private sealed class Ghost(ActorSystem system, string name) : ActorRefBase
+    internal sealed class Ghost(ActorSystem system, string name) : ActorRefBase
     {
         public ConcurrentQueue<(object Message, IActorRef Sender)> Told { get; } = new();
 

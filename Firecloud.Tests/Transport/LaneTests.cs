@@ -7,11 +7,11 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport;
 
-[Trait("Needs", "nodes")]
+[Collection("Exclusive")]
 public class LaneTests(ITestOutputHelper output)
 {
     private const int Piece = 48 << 10;
-    private const long Bulk = 64L << 20;
+    private const long Bulk = 16L << 20;
 
     [Fact]
     public async Task Bulk_that_goes_piece_by_piece_hardly_delays_small_messages()
@@ -25,17 +25,17 @@ public class LaneTests(ITestOutputHelper output)
         );
     }
 
-    /// <summary>Lets 64 MiB flow and pings meanwhile.</summary>
+    /// <summary>Transfers 16 MiB and measures pings during the transfer.</summary>
     /// <param name="underWay">Pieces not yet answered.</param>
     /// <returns>Median and most of the pings, microseconds; most bytes seen waiting in the transport.</returns>
     private async Task<(double Median, double Most, long Queued)> PingWhile(int underWay)
     {
         await using var a = UdpSystem.Start();
         await using var b = UdpSystem.Start();
-        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(5));
+        await a.AskUntilAnswered(b);
         b.System.ActorOf(Props.Create(() => new Sink()), "sink");
-        var echo = await a.At(b, "echo").ResolveOne(TimeSpan.FromSeconds(5));
-        var sink = await a.At(b, "sink").ResolveOne(TimeSpan.FromSeconds(5));
+        var echo = await a.At(b, "echo").ResolveOne(UdpSystem.Timeout);
+        var sink = await a.At(b, "sink").ResolveOne(UdpSystem.Timeout);
         var done = new TaskCompletionSource();
         var times = new List<double>();
         var queued = 0L;

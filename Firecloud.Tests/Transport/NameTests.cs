@@ -4,10 +4,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport;
 
-[Trait("Needs", "nodes")]
 public class NameTests
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan Patience = UdpSystem.Timeout;
 
     // How the list names both, the same on both; each binds what the list calls it.
     [Theory]

@@ -61,7 +61,6 @@ public sealed class ReceiveLaneTests
     }
 
     [Theory]
-    [Trait("Needs", "nodes")]
     [InlineData(true)]
     [InlineData(false)]
     public async Task An_actor_of_the_lane_handles_frames_where_they_arrive_and_all_else_on_the_thread_pool(bool isOn)
@@ -73,14 +72,18 @@ public sealed class ReceiveLaneTests
         await using var b = UdpSystem.Start(hocon: FrameWaysTests.Frames);
         var threads = new ConcurrentQueue<(object Message, string? Thread)>();
         var echo = a.System.ActorOf(Props.Create(() => new Echo(threads)).WithDispatcher(FrameWays.Lane), "laned");
+        await a.System.ActorSelection(echo.Path).ResolveOne(UdpSystem.Timeout);
         FrameWays.Of(a.System).Open(echo);
         await b.TalkWith(a);
         var remote = FrameWays
             .Of(b.System)
             .To(((ExtendedActorSystem)b.System).Provider.ResolveActorRef($"{a.Address}/user/laned"));
+        // Frames are sent one at a time, because a slow pass hands its remaining work to the thread pool.
         for (byte i = 0; i < 10; i++)
+        {
             remote.Tell(new Frame((byte[])[i]), FrameWaysTests.RecorderOf(b));
-        await UdpSystem.Until(() => b.Received.Count == 10, "the answers");
+            await UdpSystem.Until(() => b.Received.Count == i + 1, "the response");
+        }
         Assert.Equal(Enumerable.Range(0, 10), b.Received.Select(m => (int)((Frame)m).Bytes.Span[0]));
         echo.Tell("local");
         await UdpSystem.Until(() => threads.Count == 11, "the local message");
@@ -91,19 +94,19 @@ public sealed class ReceiveLaneTests
     [Fact]
     public async Task Work_that_begins_on_the_thread_pool_is_followed_by_what_it_brings_about()
     {
-        var (order, done) = (new ConcurrentQueue<string>(), new TaskCompletionSource());
+        var order = new ConcurrentQueue<string>();
+        var done = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
         var second = new Work(() =>
         {
             order.Enqueue("second");
             done.SetResult();
         });
         ReceiveLane.BeginOnPool(new Work(() => order.Enqueue(ReceiveLane.TryAdd(second) ? "first" : "no lane")));
-        await done.Task.WaitAsync(TimeSpan.FromSeconds(20));
+        await done.Task.WaitAsync(UdpSystem.Timeout);
         Assert.Equal(["first", "second"], order);
     }
 
     [Fact]
-    [Trait("Needs", "nodes")]
     public async Task An_actor_that_may_block_gets_only_quick_frames_where_they_arrive_and_all_in_order()
     {
         var hocon = $$"""

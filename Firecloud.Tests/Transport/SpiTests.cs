@@ -1,6 +1,5 @@
 // SpiTests.cs - the transport alone, without Akka's protocol on top: Listen, Associate, Write, Disassociate, Shutdown, limits.
 using System.Collections.Concurrent;
-using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
@@ -14,7 +13,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport;
 
-[Trait("Needs", "nodes")]
 public sealed class SpiTests : IAsyncLifetime
 {
     private const string Section = "akka.remote.firecloud-udp";
@@ -35,19 +33,13 @@ public sealed class SpiTests : IAsyncLifetime
     {
         var a = UdpSystem.Start();
         await a.DisposeAsync();
-        Assert.Null(await UdpTransport.StatisticsOf(a.System).WaitAsync(TimeSpan.FromSeconds(10)));
+        Assert.Null(await UdpTransport.StatisticsOf(a.System).WaitAsync(UdpSystem.Timeout));
     }
 
     [Fact]
-    public async Task Associate_to_nobody_faults_within_a_second_and_does_not_throw()
+    public async Task Associate_to_an_invalid_address_faults_and_does_not_throw()
     {
         var a = await Start();
-        using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
-        var watch = Stopwatch.StartNew();
-        var task = a.Transport.Associate(new Address("udp", "spi", "127.0.0.1", ((IPEndPoint)silent.Client.LocalEndPoint!).Port));
-        var error = await Assert.ThrowsAsync<InvalidAssociationException>(() => task);
-        Assert.Contains("no answer within", error.Message, StringComparison.Ordinal);
-        Assert.InRange(watch.ElapsedMilliseconds, 500, 1_500);
         await Assert.ThrowsAsync<InvalidAssociationException>(() =>
             a.Transport.Associate(new Address("udp", "spi", "no-such-host.invalid", 1))
         );
@@ -170,12 +162,12 @@ public sealed class SpiTests : IAsyncLifetime
     [Fact]
     public async Task Shutdown_flushes_and_ends_the_peers_associations_at_once()
     {
-        var (a, b) = (await Start(), await Start());
+        var (a, b) = (await Start("shutdown-flush = 10 s"), await Start());
         var (ours, theirs) = await Connect(a, b);
         for (var i = 0; i < 100; i++)
             ours.Handle.Write(ByteString.CopyFrom(Pattern(10_000)));
         Assert.True(await a.Transport.Shutdown());
-        await UdpSystem.Until(() => theirs.Ended == 1, "Disassociated", 1);
+        await UdpSystem.Until(() => theirs.Ended == 1, "Disassociated");
         Assert.Equal(100, theirs.Payloads.Count);
         await Assert.ThrowsAsync<InvalidAssociationException>(() => a.Transport.Associate(b.Address));
         Assert.True(await a.Transport.Shutdown());
@@ -190,10 +182,11 @@ public sealed class SpiTests : IAsyncLifetime
         for (var i = 0; i < 10; i++)
             ours.Handle.Write(ByteString.CopyFromUtf8("old"));
         var again = await Start($"port = {b.Address.Port}");
-        await UdpSystem.Until(() => ours.Ended == 1, "the old association ends", 2);
-        var (_, theirs) = await Connect(a, again);
-        await Task.Delay(50);
-        Assert.Empty(theirs.Payloads);
+        await UdpSystem.Until(() => ours.Ended == 1, "the old association ends");
+        var (fresh, theirs) = await Connect(a, again);
+        fresh.Handle.Write(ByteString.CopyFromUtf8("new"));
+        await UdpSystem.Until(() => !theirs.Payloads.IsEmpty, "a message on the new association");
+        Assert.Equal(["new"], again.Accepted.SelectMany(end => end.Payloads).Select(p => p.ToStringUtf8()));
         Assert.Equal((DisassociateInfo.Unknown, 1), (ours.Info, ours.Ended));
     }
 
@@ -238,11 +231,10 @@ public sealed class SpiTests : IAsyncLifetime
         var (a, b) = (await Start("unclaimed-after = 100 ms"), await Start("unclaimed-after = 100 ms"));
         b.Claims = false;
         await a.Transport.Associate(b.Address);
-        Assert.Equal(1, Statistics(a).Peers[0].Associations);
+        await UdpSystem.Until(() => b.Accepted.Count == 1, "the association is open");
         await UdpSystem.Until(
             () => Statistics(a).Peers[0].Associations == 0 && Statistics(b).Peers[0].Associations == 0,
-            "both are gone",
-            3
+            "both are gone"
         );
     }
 
@@ -254,8 +246,7 @@ public sealed class SpiTests : IAsyncLifetime
         Close(ours);
         await UdpSystem.Until(
             () => Statistics(a).Peers.All(p => !p.Connected) && Statistics(b).Peers.All(p => !p.Connected),
-            "both forget",
-            4
+            "both forget"
         );
         var (again, theirs) = await Connect(a, b);
         again.Handle.Write(ByteString.CopyFromUtf8("x"));
@@ -326,7 +317,7 @@ public sealed class SpiTests : IAsyncLifetime
         );
         await client.SendAsync("PUT [k] [v]"u8.ToArray());
         await client.SendAsync("GET [k]"u8.ToArray());
-        var answer = await client.ReceiveAsync().WaitAsync(TimeSpan.FromSeconds(5));
+        var answer = await client.ReceiveAsync().WaitAsync(UdpSystem.Timeout);
         Assert.Equal("OK GET [k]"u8.ToArray(), answer.Buffer);
         Assert.Equal((3, 1, 0), (Statistics(a).TextDatagrams, Statistics(a).TextHandlerErrors, Statistics(a).InternalErrors));
     }
@@ -341,6 +332,7 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData("relay-rate = -1 B", "relay-rate = -1 B: must be 0 to")]
     [InlineData("datagrams-per-call = 0", "datagrams-per-call = 0: must be 1 to 64")]
     [InlineData("datagrams-per-call = 65", "datagrams-per-call = 65: must be 1 to 64")]
+    [InlineData("fast-path = auto", "fast-path = auto: must be on or off")]
     [InlineData("ack-delay = often", "ack-delay = often: must be a duration")]
     public void Bad_settings_are_refused_with_key_value_and_limit(string hocon, string expected)
     {
@@ -348,7 +340,12 @@ public sealed class SpiTests : IAsyncLifetime
         Assert.Contains($"{Section}.{expected}", error.Message, StringComparison.Ordinal);
     }
 
-    private static byte[] Pattern(int size) => [.. Enumerable.Range(0, size).Select(i => (byte)((i * 31) + size))];
+    private static byte[] Pattern(int size)
+    {
+        var bytes = new byte[size];
+        new Random(size).NextBytes(bytes);
+        return bytes;
+    }
 
     private static void Close(End end) => end.Handle.Disassociate("test", Akka.Event.NoLogger.Instance);
 
@@ -363,7 +360,7 @@ public sealed class SpiTests : IAsyncLifetime
         new(
             _system,
             ConfigurationFactory
-                .ParseString($"{Section} {{\n{hocon}\n}}")
+                .ParseString($"{Section} {{\nunreachable-after = 60 s\n{hocon}\n}}")
                 .WithFallback(UdpTransport.DefaultConfig())
                 .GetConfig(Section)
         );

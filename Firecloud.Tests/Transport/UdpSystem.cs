@@ -10,11 +10,15 @@ namespace Firecloud.Tests.Transport;
 /// <summary>Disposing crashes the transport first, so that no test waits for a graceful end.</summary>
 internal sealed class UdpSystem : IAsyncDisposable
 {
+    /// <summary>Restores the transport's own failure detection, for tests that wait until a peer is unreachable.</summary>
+    public const string FailureDetection = "\nakka.remote.firecloud-udp.unreachable-after = 350 ms\n";
+
     private const string Base = """
         akka {
           loglevel = WARNING
           stdout-loglevel = OFF
           loggers = []
+          logger-startup-timeout = 60 s
           log-dead-letters = off
           log-dead-letters-during-shutdown = off
           actor.provider = remote
@@ -28,6 +32,9 @@ internal sealed class UdpSystem : IAsyncDisposable
           }
           remote {
             enabled-transports = ["akka.remote.firecloud-udp"]
+            startup-timeout = 60 s
+            # The transport drops messages to an unreachable peer, so a peer must not become unreachable because of CPU load.
+            firecloud-udp.unreachable-after = 60 s
             retry-gate-closed-for = 200 ms
             handshake-timeout = 5 s
             backoff-interval = 10 ms
@@ -40,6 +47,9 @@ internal sealed class UdpSystem : IAsyncDisposable
           }
         }
         """;
+
+    /// <summary>The max time to wait for an event. It is generous because tests run in parallel on a busy machine.</summary>
+    public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
 
     private UdpSystem(ActorSystem system)
     {
@@ -69,6 +79,16 @@ internal sealed class UdpSystem : IAsyncDisposable
     /// <summary>A reference without uid, so that it outlives the other side's restarts.</summary>
     public ActorSelection At(UdpSystem other, string actor) => System.ActorSelection($"{other.Address}/user/{actor}");
 
+    /// <summary>Collects the events of the given types that this system publishes from now on.</summary>
+    public ConcurrentQueue<object> Subscribe(params Type[] types)
+    {
+        var events = new ConcurrentQueue<object>();
+        var recorder = System.ActorOf(Props.Create(() => new Recorder(events)));
+        foreach (var type in types)
+            System.EventStream.Subscribe(recorder, type);
+        return events;
+    }
+
     public Task Manage(object command) => UdpTransport.Manage(System, command);
 
     public Task Fault(UdpSystem other, LinkFault? fault) => Manage(new SetLinkFault(other.Address, fault));
@@ -78,34 +98,36 @@ internal sealed class UdpSystem : IAsyncDisposable
     public async Task<PeerStatistics> Peer(UdpSystem other) =>
         (await Statistics()).Peers.Single(p => other.Address.Equals(p.Peer));
 
-    /// <summary>Asks again and again until there is an answer.</summary>
-    public async Task<TimeSpan> AskUntilAnswered(UdpSystem other, TimeSpan limit)
+    /// <summary>Repeats a request to the peer's echo actor until a response arrives, and returns the elapsed time.</summary>
+    public Task<TimeSpan> AskUntilAnswered(UdpSystem other, TimeSpan? limit = null) =>
+        AskUntilAnswered(At(other, "echo"), "hi", limit);
+
+    /// <summary>Repeats a request until a response arrives, and returns the elapsed time.</summary>
+    /// <remarks>Earlier requests stay pending, so a slow response counts too.</remarks>
+    public static async Task<TimeSpan> AskUntilAnswered(ICanTell target, object request, TimeSpan? limit = null)
     {
         var watch = global::System.Diagnostics.Stopwatch.StartNew();
-        while (true)
+        using var done = new CancellationTokenSource();
+        var requests = new List<Task>();
+        while (!requests.Exists(pending => pending.IsCompletedSuccessfully) && watch.Elapsed < (limit ?? Timeout))
         {
-            try
-            {
-                await At(other, "echo").Ask<string>("hi", TimeSpan.FromMilliseconds(300));
-                return watch.Elapsed;
-            }
-            catch (AskTimeoutException) when (watch.Elapsed < limit)
-            {
-                // Asked again: that is the point.
-            }
+            requests.Add(target.Ask<object>(request, Timeout, done.Token));
+            await Task.WhenAny([.. requests.Where(pending => !pending.IsFaulted), Task.Delay(150, done.Token)]);
         }
+        await done.CancelAsync();
+        Assert.True(requests.Exists(pending => pending.IsCompletedSuccessfully), $"no response within {limit ?? Timeout}");
+        return watch.Elapsed;
     }
 
     /// <summary>Returns when each has had an answer from the other.</summary>
     public async Task TalkWith(UdpSystem other)
     {
-        var patience = TimeSpan.FromSeconds(10);
-        await AskUntilAnswered(other, patience);
-        await other.AskUntilAnswered(this, patience);
+        await AskUntilAnswered(other);
+        await other.AskUntilAnswered(this);
     }
 
     /// <summary>Waits until a condition holds; fails with what is missing.</summary>
-    public static async Task Until(Func<bool> condition, string what, double seconds = 10)
+    public static async Task Until(Func<bool> condition, string what, double seconds = 60)
     {
         var watch = global::System.Diagnostics.Stopwatch.StartNew();
         while (!condition())

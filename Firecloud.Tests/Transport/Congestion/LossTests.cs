@@ -6,7 +6,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport.Congestion;
 
-[Trait("Needs", "minutes")]
 public class LossTests(ITestOutputHelper output)
 {
     [Theory]

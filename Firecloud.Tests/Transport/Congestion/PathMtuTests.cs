@@ -4,7 +4,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport.Congestion;
 
-[Trait("Needs", "minutes")]
 public class PathMtuTests
 {
     [Theory]
@@ -53,10 +52,24 @@ public class PathMtuTests
     [InlineData(65_507, 8_972, true)]
     [InlineData(8_972, 1_200, true)]
     [InlineData(65_507, 1_472, false)]
-    public void A_path_that_carries_less_from_now_on_is_noticed_at_once(int first, int then, bool busy)
+    public void A_path_that_carries_less_from_now_on_is_noticed_at_once(int first, int then, bool busy) =>
+        ShrinkPath(first, then, busy, searchesUnderLoad: false);
+
+    [Theory]
+    [Trait("Category", "Soak")]
+    [InlineData(65_507, 1_472, true)]
+    [InlineData(65_507, 8_972, true)]
+    [InlineData(8_972, 1_200, true)]
+    [InlineData(65_507, 1_472, false)]
+    public void Session_finds_a_reduced_path_MTU_under_continuous_load(int first, int then, bool busy) =>
+        ShrinkPath(first, then, busy, searchesUnderLoad: true);
+
+    private static void ShrinkPath(int first, int then, bool busy, bool searchesUnderLoad)
     {
-        var mesh = new FlowMesh(1, 1, datagram: 65_507) { PathMtu = first };
-        mesh.Run(2_000_000);
+        var mesh = new FlowMesh(1, 1, datagram: 65_507) { PathMtu = first, Writes = searchesUnderLoad };
+        mesh.Run(1_900_000);
+        mesh.Writes = true;
+        mesh.Run(100_000);
         mesh.Writes = busy;
         mesh.Run(100_000);
         mesh.PathMtu = then;
@@ -65,7 +78,9 @@ public class PathMtuTests
         mesh.Run(200_000);
         Assert.True(mesh.Delivered > before + (1 << 20), $"{mesh.Delivered - before} bytes in 200 ms");
         Assert.Equal((1, 0), (mesh.BlackHoles, mesh.Unreachables));
+        mesh.Writes = searchesUnderLoad;
         mesh.Run(3_000_000);
+        mesh.Writes = true;
         Assert.InRange(mesh.Sender().DatagramSize, then - 16, then);
         Assert.True(mesh.Run(100_000) > 0.8 * mesh.Rate);
     }

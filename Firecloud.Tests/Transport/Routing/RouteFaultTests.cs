@@ -10,18 +10,13 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport.Routing;
 
-[Trait("Needs", "nodes")]
 public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private UdpSystem[] _nodes = [];
     private int[] _ports = [];
+    private string _hocon = "";
 
-    public Task InitializeAsync()
-    {
-        _ports = FreePorts.Udp(4);
-        _nodes = [.. _ports.Select(Start)];
-        return Task.CompletedTask;
-    }
+    public Task InitializeAsync() => Task.CompletedTask;
 
     public async Task DisposeAsync()
     {
@@ -43,20 +38,29 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         };
 
     [Theory, MemberData(nameof(Shapes))]
-    public async Task Messages_between_all_pairs_go_on(string name, string cuts)
+    public Task Messages_between_all_pairs_go_on(string name, string cuts) => CutAndHealAsync(name, cuts, hocon: "");
+
+    // This variant needs a machine that is not overloaded. RoutedMeshTests checks the same timing on virtual time.
+    [Theory, MemberData(nameof(Shapes))]
+    [Trait("Category", "Soak")]
+    public Task Routes_change_before_any_peer_becomes_unreachable(string name, string cuts) =>
+        CutAndHealAsync(name, cuts, UdpSystem.FailureDetection);
+
+    private async Task CutAndHealAsync(string name, string cuts, string hocon)
     {
+        StartNodes(hocon);
         var uids = _nodes.Select(n => AddressUidExtension.Uid(n.System)).ToArray();
         await AllPairsAsync();
         var before = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
         using var stop = new CancellationTokenSource();
-        var talk = Pairs.Select(p => TalkAsync(p.From, p.To, stop.Token)).ToArray();
-        await Task.Delay(300);
+        var responses = new int[Pairs.Count()];
+        var talk = Pairs.Select((p, i) => TalkAsync(p.From, p.To, () => Interlocked.Increment(ref responses[i]), stop.Token)).ToArray();
+        await UntilEachPairProgressesAsync(responses);
         foreach (var cut in cuts.Split(' '))
             await CutAsync(cut[0] - '0', cut[1] - '0', true);
-        // Until the routes are what the cuts leave, then a while longer.
         foreach (var cut in cuts.Split(' '))
             await UntilRoutedAsync(cut[0] - '0', cut[1] - '0', relayed: true);
-        await Task.Delay(500);
+        await UntilEachPairProgressesAsync(responses);
         foreach (var cut in cuts.Split(' '))
             await CutAsync(cut[0] - '0', cut[1] - '0', false);
         foreach (var cut in cuts.Split(' '))
@@ -65,8 +69,8 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         var gaps = await Task.WhenAll(talk);
         var after = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
         output.WriteLine(
-            $"{name}: longest wait for an answer {gaps.Max(g => g.Worst):0} ms, {gaps.Sum(g => g.Answers)} answers, "
-                + $"{gaps.Sum(g => g.Failed)} not within 5 s, "
+            $"{name}: longest wait for an answer {gaps.Max(g => g.Worst):0} ms, {responses.Sum()} answers, "
+                + $"{gaps.Sum(g => g.Failed)} timed out, "
                 + $"{after.Sum(s => s.Relayed)} relayed, {after.Sum(s => s.SecondPaths)} over second paths"
         );
         Assert.Equal(0, gaps.Sum(g => g.Failed));
@@ -80,6 +84,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
     [Fact]
     public async Task A_node_that_starts_when_its_direct_links_are_cut_connects()
     {
+        StartNodes();
         await AllPairsAsync();
         await _nodes[3].Crash();
         foreach (var near in new[] { 0, 1 })
@@ -87,17 +92,18 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         _nodes[3] = Start(_ports[3]);
         foreach (var near in new[] { 0, 1 })
             await _nodes[3].Fault(_nodes[near], LinkFault.Cut);
-        var there = await _nodes[0].AskUntilAnswered(_nodes[3], TimeSpan.FromSeconds(10));
-        var back = await _nodes[3].AskUntilAnswered(_nodes[1], TimeSpan.FromSeconds(10));
+        var there = await _nodes[0].AskUntilAnswered(_nodes[3]);
+        var back = await _nodes[3].AskUntilAnswered(_nodes[1]);
         output.WriteLine(
             $"reached after {there.TotalMilliseconds:0} ms, reached another after {back.TotalMilliseconds:0} ms more"
         );
-        Assert.Equal([Name(2)], (await _nodes[0].Peer(_nodes[3])).Relays);
+        await UdpSystem.Until(() => _nodes[0].Peer(_nodes[3]).Result.Relays.SequenceEqual([Name(2)]), "a route through node 2");
     }
 
     [Fact]
     public async Task After_a_full_partition_everybody_talks_again_within_a_second_with_the_same_sessions()
     {
+        StartNodes(UdpSystem.FailureDetection);
         await AllPairsAsync();
         var before = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
         (int A, int B)[] cuts = [(0, 2), (0, 3), (1, 2), (1, 3)];
@@ -106,17 +112,18 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         await UdpSystem.Until(
             () =>
                 cuts.All(c => !_nodes[c.A].Peer(_nodes[c.B]).Result.Reachable && !_nodes[c.B].Peer(_nodes[c.A]).Result.Reachable),
-            "a partition",
-            10
+            "a partition"
         );
-        await Task.Delay(1_000);
+        await UdpSystem.Until(
+            () => cuts.All(c => !_nodes[c.A].Peer(_nodes[c.B]).Result.RouteKnown && !_nodes[c.B].Peer(_nodes[c.A]).Result.RouteKnown),
+            "no route across the partition"
+        );
         foreach (var (a, b) in cuts)
             await CutBothAsync(a, b, false);
         var watch = System.Diagnostics.Stopwatch.StartNew();
         await UdpSystem.Until(
             () => cuts.All(c => _nodes[c.A].Peer(_nodes[c.B]).Result.Reachable && _nodes[c.B].Peer(_nodes[c.A]).Result.Reachable),
-            "reachable again",
-            10
+            "reachable again"
         );
         output.WriteLine($"healed after {watch.ElapsedMilliseconds} ms");
         await AllPairsAsync();
@@ -126,6 +133,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
     [Fact]
     public async Task Strangers_can_neither_use_relays_nor_pass_for_members()
     {
+        StartNodes();
         await AllPairsAsync();
         var list = Members.Of([.. Enumerable.Range(0, 4).Select(Name)], Name(0))!;
         using var stranger = new System.Net.Sockets.UdpClient();
@@ -147,8 +155,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             ).Write(datagram);
             ChecksumSeal.Instance.Close(datagram);
             await stranger.SendAsync(datagram);
+            // Batches of 50 fit into the small receive buffer that a process without privileges gets.
+            if (i % 50 == 49)
+                await UdpSystem.Until(() => _nodes[1].Statistics().Result.RelayRefused > before + i, "all are refused");
         }
-        await UdpSystem.Until(() => _nodes[1].Statistics().Result.RelayRefused >= before + 300, "all are refused");
         Assert.Equal(0, (await _nodes[1].Statistics()).InternalErrors);
         await AllPairsAsync();
     }
@@ -156,6 +166,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
     [Fact]
     public async Task A_change_of_a_route_is_told_in_words()
     {
+        StartNodes();
         var told = new System.Collections.Concurrent.ConcurrentQueue<RouteChanged>();
         var listener = _nodes[3].System.ActorOf(Props.Create(() => new Listener(told)));
         _nodes[3].System.EventStream.Subscribe(listener, typeof(RouteChanged));
@@ -166,7 +177,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         await UdpSystem.Until(() => told.Any(t => t.To == Name(0) && t.Relays.Count == 0), "works again");
         var texts = told.Where(t => t.To == Name(0)).Select(t => t.ToString()).ToList();
         Assert.Contains(
-            $"UDP from {Name(3)} to {Name(0)} is blocked; going by {told.First(t => t.Relays.Count == 1).Relays[0]}",
+            $"UDP from {Name(3)} to {Name(0)} is blocked; going by {told.First(t => t.To == Name(0) && t.Relays.Count == 1).Relays[0]}",
             texts
         );
         Assert.Contains($"UDP from {Name(3)} to {Name(0)} works again", texts);
@@ -178,16 +189,28 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         where a != b
         select (a, b);
 
+    private void StartNodes(string hocon = "")
+    {
+        (_ports, _hocon) = (FreePorts.Udp(4), hocon + "akka.remote.firecloud-udp.hold-down = 100 ms\n");
+        _nodes = [.. _ports.Select(Start)];
+    }
+
+    private static Task UntilEachPairProgressesAsync(int[] responses)
+    {
+        int[] before = [.. responses];
+        return UdpSystem.Until(() => responses.Zip(before).All(pair => pair.First >= pair.Second + 10), "ten responses per pair");
+    }
+
     private UdpSystem Start(int port) =>
         UdpSystem.Start(
             port,
-            $"akka.remote.firecloud-udp.members = [{string.Join(", ", _ports.Select(p => $"\"127.0.0.1:{p}\""))}]"
+            _hocon + $"akka.remote.firecloud-udp.members = [{string.Join(", ", _ports.Select(p => $"\"127.0.0.1:{p}\""))}]"
         );
 
     private string Name(int node) => $"127.0.0.1:{_ports[node]}";
 
     private Task<TimeSpan[]> AllPairsAsync() =>
-        Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilAnswered(_nodes[p.To], TimeSpan.FromSeconds(10))));
+        Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilAnswered(_nodes[p.To])));
 
     private async Task CutBothAsync(int a, int b, bool cut)
     {
@@ -207,7 +230,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             var peer = await _nodes[from].Peer(_nodes[to]);
             if (peer.RouteKnown && peer.Relays.Count > 0 == relayed)
                 return;
-            Assert.True(watch.Elapsed.TotalSeconds < 20, $"{from} to {to}: relays {string.Join(", ", peer.Relays)}");
+            Assert.True(watch.Elapsed < UdpSystem.Timeout, $"{from} to {to}: relays {string.Join(", ", peer.Relays)}");
             await Task.Delay(20);
         }
     }
@@ -218,17 +241,17 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             statistics.Peers.Where(p => p.Member >= 0).OrderBy(p => p.Member).Select(p => $"{p.Member}: {p.Sessions}")
         );
 
-    private async Task<(int Answers, int Failed, double Worst)> TalkAsync(int from, int to, CancellationToken stop)
+    private async Task<(int Failed, double Worst)> TalkAsync(int from, int to, Action onResponse, CancellationToken stop)
     {
-        var (answers, failed, worst) = (0, 0, 0.0);
+        var (failed, worst) = (0, 0.0);
         var target = _nodes[from].At(_nodes[to], "echo");
         while (!stop.IsCancellationRequested)
         {
             var watch = System.Diagnostics.Stopwatch.StartNew();
             try
             {
-                await target.Ask<string>("hi", TimeSpan.FromSeconds(5), CancellationToken.None);
-                answers++;
+                await target.Ask<string>("hi", UdpSystem.Timeout, CancellationToken.None);
+                onResponse();
             }
             catch (AskTimeoutException)
             {
@@ -237,7 +260,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             worst = Math.Max(worst, watch.Elapsed.TotalMilliseconds);
             await Task.Delay(5, CancellationToken.None);
         }
-        return (answers, failed, worst);
+        return (failed, worst);
     }
 
     private sealed class Listener : UntypedActor

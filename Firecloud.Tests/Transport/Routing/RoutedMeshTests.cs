@@ -7,10 +7,16 @@ namespace Firecloud.Tests.Transport.Routing;
 public sealed class RoutedMeshTests(ITestOutputHelper output)
 {
     [Theory, MemberData(nameof(RouteFaultTests.Shapes), MemberType = typeof(RouteFaultTests))]
-    public void A_cut_delays_an_answer_by_little_and_loses_none(string name, string cuts)
+    public void A_cut_delays_an_answer_by_little_and_loses_none(string name, string cuts) => Run(name, cuts, seeds: 1);
+
+    [Theory, MemberData(nameof(RouteFaultTests.Shapes), MemberType = typeof(RouteFaultTests))]
+    [Trait("Category", "Soak")]
+    public void Link_failures_lose_no_response_for_several_seeds(string name, string cuts) => Run(name, cuts, seeds: 5);
+
+    private void Run(string name, string cuts, int seeds)
     {
         var worst = 0L;
-        for (var seed = 0; seed < 5; seed++)
+        for (var seed = 0; seed < seeds; seed++)
         {
             var mesh = new RoutedMesh(seed);
             mesh.Run(300_000, ask: true);
@@ -31,7 +37,7 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
         // A way is found before the probes tell of the cut; but where it takes two relays in both directions, because several
         // links were cut in the same instant, it is the probes that tell: the hearing window and a little more.
         Assert.InRange(worst, 1, name.StartsWith("chain", StringComparison.Ordinal) ? 250_000 : 100_000);
-        output.WriteLine($"{name}: longest wait for an answer {worst / 1_000.0:0.0} ms in 5 runs");
+        output.WriteLine($"{name}: longest wait for an answer {worst / 1_000.0:0.0} ms in {seeds} runs");
     }
 
     [Fact]

@@ -19,6 +19,7 @@ internal sealed class RouterMesh
         _random = new Random(seed);
         _up = new bool[count, count];
         Routers = new Router[count];
+        Pairs = [.. from a in Enumerable.Range(0, count) from b in Enumerable.Range(0, count) where a != b select (a, b)];
         Restore();
         for (var i = 0; i < count; i++)
             Restart(i);
@@ -31,11 +32,7 @@ internal sealed class RouterMesh
     public List<(long At, int Node, RouteChange Change)> Changes { get; } = [];
     public int Count => Routers.Length;
 
-    public IEnumerable<(int From, int To)> Pairs =>
-        from a in Enumerable.Range(0, Count)
-        from b in Enumerable.Range(0, Count)
-        where a != b
-        select (a, b);
+    public IReadOnlyList<(int From, int To)> Pairs { get; }
 
     public void Restart(int node) =>
         Routers[node] = new Router(node, Count, Settings, ++_boots, new Random(_random.Next()), Now + _random.Next(20_000));
@@ -77,7 +74,9 @@ internal sealed class RouterMesh
                         Send(i, to, payload.AsSpan(0, length));
                 }
             }
-            var next = Math.Min(end, Routers.Min(r => r.DeadlineUs));
+            var next = end;
+            foreach (var router in Routers)
+                next = Math.Min(next, router.DeadlineUs);
             if (_network.TryPeek(out _, out var due))
                 next = Math.Min(next, due);
             Now = Math.Max(next, Now + 1);
@@ -112,7 +111,7 @@ internal sealed class RouterMesh
                 break;
             (at, next, hops) = (next, RelayRule.Next(hops, to), RelayRule.HopsAfter(hops));
         }
-        Assert.Equal(visited.Count, visited.Distinct().Count());
+        Assert.True(visited.Count == visited.Distinct().Count(), "a route visits a node twice");
         return at == to || next == to ? visited : throw new InvalidOperationException($"{from} to {to} ended at {next}");
     }
 

@@ -77,7 +77,7 @@ public sealed class RouterTests(ITestOutputHelper output)
             var random = new Random(seed);
             for (var i = random.Next(1, 4); i > 0; i--)
             {
-                var (a, b) = mesh.Pairs.ElementAt(random.Next(12));
+                var (a, b) = mesh.Pairs[random.Next(12)];
                 if (random.Next(2) == 0)
                     mesh.Cut(a, b);
                 else

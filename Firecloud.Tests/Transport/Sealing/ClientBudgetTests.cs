@@ -11,7 +11,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "nodes")]
 public class ClientBudgetTests
 {
     [Fact]
@@ -145,8 +144,7 @@ public class ClientBudgetTests
                     l.Contains("client one at", StringComparison.Ordinal)
                     && l.Contains("client-buffers", StringComparison.Ordinal)
                 ),
-            "it is cut off",
-            30
+            "it is cut off"
         );
         await UdpSystem.Until(() => node.Statistics().Result.ClientBytes < 1 << 20, "what it held is free");
         foreach (var client in new[] { neighbour, other })
@@ -193,7 +191,7 @@ public class ClientBudgetTests
         await using var node = UdpSystem.Start(
             hocon: ClientSecretTests.Node(("one", TestSecrets.Old)) + "akka.remote.firecloud-udp.max-peers = 1\n"
         );
-        var (ring, patience) = (SealTests.Ring(TestSecrets.Old), TimeSpan.FromSeconds(10));
+        var (ring, patience) = (SealTests.Ring(TestSecrets.Old), UdpSystem.Timeout);
         var seal = new HandshakeSeal(ring);
         using var asker = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         using var pair = new KeyPair();

@@ -8,7 +8,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "nodes")]
 public class ClientSecretTests(ITestOutputHelper output)
 {
     [Fact]
@@ -150,7 +149,7 @@ public class ClientSecretTests(ITestOutputHelper output)
                 );
                 if (i == 1)
                     break;
-                var answer = (await liar.ReceiveAsync().WaitAsync(TimeSpan.FromSeconds(10))).Buffer;
+                var answer = (await liar.ReceiveAsync().WaitAsync(UdpSystem.Timeout)).Buffer;
                 Assert.Equal(DatagramError.None, DatagramHeader.TryRead(answer, handshake, out var header, out var payload));
                 Assert.Equal(DatagramKind.Retry, header.Kind); // never a HelloAck for the one before
                 Assert.True(Hello.TryRead(payload, out var retry));
@@ -164,22 +163,7 @@ public class ClientSecretTests(ITestOutputHelper output)
 
     internal static Frame Message => new((byte[])[7]);
 
-    internal static async Task Served(UdpSystem client, UdpSystem node)
-    {
-        var watch = System.Diagnostics.Stopwatch.StartNew();
-        while (true)
-        {
-            try
-            {
-                await Echo(client, node).Ask<Frame>(Message, TimeSpan.FromMilliseconds(300));
-                return;
-            }
-            catch (AskTimeoutException) when (watch.Elapsed < TimeSpan.FromSeconds(20))
-            {
-                // Asked again: that is the point.
-            }
-        }
-    }
+    internal static Task Served(UdpSystem client, UdpSystem node) => UdpSystem.AskUntilAnswered(Echo(client, node), Message);
 
     internal static IActorRef Echo(UdpSystem client, UdpSystem node) =>
         ((ExtendedActorSystem)client.System).Provider.ResolveActorRef($"{node.Address}/user/echo");

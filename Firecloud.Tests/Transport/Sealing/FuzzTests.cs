@@ -1,4 +1,4 @@
-// FuzzTests.cs - two million random and altered datagrams against everything that reads them: none throws, none passes.
+// FuzzTests.cs - feeds random and altered datagrams to every parser. No parser may throw or accept one.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;
@@ -9,10 +9,14 @@ namespace Firecloud.Tests.Transport.Sealing;
 
 public class FuzzTests(ITestOutputHelper output)
 {
-    private const int Datagrams = 2_000_000;
+    [Fact]
+    public void Random_and_altered_datagrams_do_not_pass_and_do_not_throw() => Fuzz(datagrams: 50_000);
 
     [Fact]
-    public void Random_and_altered_datagrams_do_not_pass_and_do_not_throw()
+    [Trait("Category", "Soak")]
+    public void Parsers_reject_two_million_random_and_altered_datagrams() => Fuzz(datagrams: 2_000_000);
+
+    private void Fuzz(int datagrams)
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
@@ -24,7 +28,7 @@ public class FuzzTests(ITestOutputHelper output)
         var guard = new MessageGuard(new MessageRights(["/user/a"], [739], []), new Akka.Actor.Address("akka.udp", "s", "h", 1));
         var real = Enumerable.Range(0, 8).Select(i => Real(i % 2 == 0 ? handshake : sender, i)).ToArray();
         var (buffer, passed) = (new byte[600], 0);
-        for (var i = 0; i < Datagrams; i++)
+        for (var i = 0; i < datagrams; i++)
         {
             var datagram = i % 2 == 0 ? Noise(random, buffer) : Altered(random, real[random.Next(real.Length)], buffer);
             Hello.TryRead(datagram, out _);

@@ -9,7 +9,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "nodes")]
 public class ReplayTests(ITestOutputHelper output)
 {
     private const string Secret = TestSecrets.Members;

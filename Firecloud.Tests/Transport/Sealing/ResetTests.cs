@@ -11,10 +11,9 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "nodes")]
 public class ResetTests(ITestOutputHelper output)
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan Patience = UdpSystem.Timeout;
     private static readonly string Sealed = SealedSystemTests.Members(TestSecrets.Members);
 
     // A's packets to B are sent to C in A's name; C seals a Reset to A about A's session with B.
@@ -63,9 +62,9 @@ public class ResetTests(ITestOutputHelper output)
         {
             a.At(b, "recorder").Tell(i);
             if (i % 20 == 0)
-                await Task.Delay(5);
+                await UdpSystem.Until(() => b.Received.Count > i, "the previous messages");
         }
-        await UdpSystem.Until(() => b.Received.Count == 2_000, "2,000 messages", 30);
+        await UdpSystem.Until(() => b.Received.Count == 2_000, "2,000 messages");
         await UdpSystem.Until(() => resets.Count > 20, "resets from C");
         Assert.Equal(Enumerable.Range(0, 2_000).Cast<object>(), b.Received);
         Assert.Empty(ended);

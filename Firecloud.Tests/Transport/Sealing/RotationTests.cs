@@ -5,12 +5,11 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "nodes")]
 public class RotationTests(ITestOutputHelper output)
 {
     private const string Old = TestSecrets.Old;
     private const string New = TestSecrets.New;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan Patience = UdpSystem.Timeout;
 
     // Two that changed theirs can't reach each other but by way of the third, which has not, or has nothing else any more.
     [Theory]
@@ -27,7 +26,7 @@ public class RotationTests(ITestOutputHelper output)
             await from.AskUntilAnswered(to, Patience);
         await a.Fault(c, LinkFault.Cut);
         await c.Fault(a, LinkFault.Cut);
-        await UdpSystem.Until(() => RelaysOf(a, c) == names[1] && RelaysOf(c, a) == names[1], "routes by the relay", 20);
+        await UdpSystem.Until(() => RelaysOf(a, c) == names[1] && RelaysOf(c, a) == names[1], "routes by the relay");
         output.WriteLine($"{await a.AskUntilAnswered(c, Patience)} and {await c.AskUntilAnswered(a, Patience)}");
         // Every probe of those it has a session with can be read.
         var before = (await b.Statistics()).WrongKey;

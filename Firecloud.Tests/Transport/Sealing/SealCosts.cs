@@ -7,14 +7,22 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "minutes")]
 public class SealCosts(ITestOutputHelper output)
 {
     [Theory]
     [InlineData(64)]
     [InlineData(1_024)]
     [InlineData(16_384)]
-    public void Of_one_datagram_sealed_and_opened(int payload)
+    public void Seals_open_every_datagram_of_a_series(int payload) => Measure(payload, count: 200);
+
+    [Theory]
+    [Trait("Category", "Soak")]
+    [InlineData(64)]
+    [InlineData(1_024)]
+    [InlineData(16_384)]
+    public void Of_one_datagram_sealed_and_opened(int payload) => Measure(payload, count: 20_000);
+
+    private void Measure(int payload, int count)
     {
         var ring = SealTests.Ring(TestSecrets.Members);
         using var sender = SealTests.Session(ring, new SessionNumbers(1, 2, 3, 4));
@@ -23,8 +31,8 @@ public class SealCosts(ITestOutputHelper output)
             .Range(0, 5)
             .Select(i =>
                 (
-                    Checksum: Nanoseconds(ChecksumSeal.Instance, ChecksumSeal.Instance, payload, 0),
-                    Gcm: Nanoseconds(sender, receiver, payload, i * 20_000)
+                    Checksum: Nanoseconds(ChecksumSeal.Instance, ChecksumSeal.Instance, payload, 0, count),
+                    Gcm: Nanoseconds(sender, receiver, payload, i * count, count)
                 )
             )
             .ToArray();
@@ -34,18 +42,17 @@ public class SealCosts(ITestOutputHelper output)
         Assert.True(best.All(b => b.Gcm > 0));
     }
 
-    private static double Nanoseconds(ISeal sender, ISeal receiver, int payload, int first)
+    private static double Nanoseconds(ISeal sender, ISeal receiver, int payload, int first, int count)
     {
-        const int Count = 20_000;
         var datagram = new byte[DatagramHeader.Size + payload + sender.Overhead];
         var begin = Stopwatch.GetTimestamp();
-        for (var i = first; i < first + Count; i++)
+        for (var i = first; i < first + count; i++)
         {
             DatagramHeader.Direct(DatagramKind.Data, 1, i).Write(datagram);
             sender.Close(datagram);
             if (receiver.Open(datagram) != DatagramError.None)
                 throw new InvalidOperationException("It did not open.");
         }
-        return Stopwatch.GetElapsedTime(begin).TotalNanoseconds / Count;
+        return Stopwatch.GetElapsedTime(begin).TotalNanoseconds / count;
     }
 }

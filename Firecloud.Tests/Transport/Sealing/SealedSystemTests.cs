@@ -6,12 +6,11 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "nodes")]
 public class SealedSystemTests
 {
     private const string Old = TestSecrets.Old;
     private const string New = TestSecrets.New;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
+    private static readonly TimeSpan Patience = UdpSystem.Timeout;
 
     [Fact]
     public async Task Equal_secrets_talk_and_nothing_is_readable()

@@ -11,11 +11,10 @@ using Rfc7748 = Org.BouncyCastle.Math.EC.Rfc7748;
 
 namespace Firecloud.Tests.Transport.Sealing;
 
-[Trait("Needs", "nodes")]
 public class SecrecyTests
 {
     private const int HelloSize = DatagramHeader.Size + Hello.PaddedSize + Gcm.NonceSize + Gcm.TagSize;
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
+    private static readonly TimeSpan Patience = UdpSystem.Timeout;
     private static readonly string Sealed = SealedSystemTests.Members(TestSecrets.Members);
 
     // RFC 7748, section 6.1.

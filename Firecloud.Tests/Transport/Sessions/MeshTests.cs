@@ -7,7 +7,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport.Sessions;
 
-[Trait("Needs", "minutes")]
 public class MeshTests
 {
     internal static SessionSettings SessionSettings { get; } =
@@ -31,13 +30,16 @@ public class MeshTests
             Kept = false,
         };
 
-    public static TheoryData<int> Seeds => [.. Enumerable.Range(0, 20)];
+    [Fact]
+    public void Everything_arrives_once_and_in_order() => RunSeeds(first: 0, count: 12);
 
-    [Theory]
-    [MemberData(nameof(Seeds))]
-    public void Everything_arrives_once_and_in_order(int block)
+    [Fact]
+    [Trait("Category", "Soak")]
+    public void Sessions_deliver_every_message_once_and_in_order_for_many_seeds() => RunSeeds(first: 12, count: 108);
+
+    private static void RunSeeds(int first, int count)
     {
-        for (var seed = block * 6; seed < (block + 1) * 6; seed++)
+        for (var seed = first; seed < first + count; seed++)
         {
             var mesh = new Mesh(seed);
             mesh.Run(micros: 400_000, write: true);
@@ -98,7 +100,8 @@ public class MeshTests
         mesh.Run(210_000, write: true);
         Assert.True(mesh.A.Session is { Suspected: false, Reachable: false });
         mesh.Heal();
-        mesh.Run(25_000_000, write: true);
+        mesh.Run(24_800_000, write: false);
+        mesh.Run(200_000, write: true);
         mesh.Cut(oneWay);
         mesh.Run(180_000, write: true);
         Assert.True(mesh.A.Session.Suspected);

@@ -65,10 +65,18 @@ public sealed class KernelDropsTests : IDisposable
             Assert.Equal(-1, drops.Read());
             return;
         }
-        Assert.Equal(0, drops.Read());
+        Assert.Equal(0, ReadListed(drops));
         using var sender = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
         for (var i = 0; i < 500; i++)
             sender.SendTo(new byte[1_000], receiver.Local);
-        Assert.InRange(drops.Read(), 100, 499);
+        Assert.InRange(ReadListed(drops), 100, 499);
+    }
+
+    // The kernel's table can omit a socket if other sockets are closed while the table is being read.
+    private static long ReadListed(KernelDrops drops)
+    {
+        var count = -1L;
+        SpinWait.SpinUntil(() => (count = drops.Read()) >= 0, UdpSystem.Timeout);
+        return count;
     }
 }

@@ -1,0 +1,240 @@
+// FastPathTests.cs - the self-check of the fast path, the fallback to Akka.Remote, and the setting fast-path.
+using System.Reflection;
+using System.Text.Json;
+using Akka.Actor;
+using Akka.Remote;
+using Akka.TestKit.Xunit2;
+using Firecloud.Client;
+using Firecloud.Tests.Cluster;
+using Firecloud.Transport;
+using Firecloud.Transport.Remoting;
+using Xunit;
+
+namespace Firecloud.Tests.Transport;
+
+public sealed class FastPathTests
+{
+    private const string Off = "\nakka.remote.firecloud-udp.fast-path = off\n";
+    private const string On = "\nakka.remote.firecloud-udp.fast-path = on\n";
+
+    // The lock files record the evaluated version ranges, which are the ranges that `dotnet pack` writes into the packages.
+    [Theory]
+    [InlineData("Firecloud.Transport")]
+    [InlineData("Firecloud.Client")]
+    [InlineData("Firecloud.Actors")]
+    [InlineData("Firecloud.Extensions")]
+    [InlineData("Firecloud.Akka.Hosting")]
+    public void Packages_accept_only_patch_releases_of_the_tested_Akka_version(string project)
+    {
+        var tested = Version.Parse(typeof(RemoteSettings).Assembly.GetCustomAttribute<AssemblyFileVersionAttribute>()!.Version);
+        var expected = $"[{tested.ToString(3)}, {tested.Major}.{tested.Minor + 1}.0)";
+        using var lockFile = JsonDocument.Parse(File.ReadAllText(Path.Combine(Command.Root, project, "packages.lock.json")));
+        var ranges = lockFile
+            .RootElement.GetProperty("dependencies")
+            .EnumerateObject()
+            .SelectMany(framework => framework.Value.EnumerateObject())
+            .Where(package => package.Name.Split('.')[0] == "Akka" && package.Value.TryGetProperty("requested", out _))
+            .ToDictionary(package => package.Name, package => package.Value.GetProperty("requested").GetString());
+        Assert.Contains("Akka.Remote", ranges.Keys);
+        Assert.All(ranges, range => Assert.Equal(expected, range.Value));
+    }
+
+    [Fact]
+    public async Task Self_check_passes_with_the_loaded_Akka_and_enables_the_fast_path()
+    {
+        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames);
+        var system = (ExtendedActorSystem)node.System;
+        Assert.Null(new FastPathCheck(system, new AkkaCodec(system)).FindMismatch());
+        Assert.True(FrameWays.Of(system).IsEnabled);
+    }
+
+    [Fact]
+    public async Task Self_check_detects_each_change_of_the_codec()
+    {
+        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames);
+        var system = (ExtendedActorSystem)node.System;
+        var real = new ChangedCodec(new AkkaCodec(system));
+        var other = FrameWaysTests.RecorderOf(node);
+        (ChangedCodec Codec, string Expected)[] changes =
+        [
+            (real with { Encoded = bytes => [.. bytes, 3 << 3, 1] }, "cannot read"), // an additional field
+            (real with { Sender = _ => other }, "cannot read"),
+            (real with { Message = message => new Frame(((Frame)message).Bytes) }, "without calling FrameSerializer"),
+            (real with { Decoded = decoded => decoded with { Recipient = other } }, "misreads"),
+            (real with { Decoded = decoded => decoded with { Sender = null } }, "misreads"),
+            (real with { Decoded = decoded => decoded with { Message = new Frame(new byte[1]) } }, "misreads"),
+            (real with { Decoded = decoded => decoded with { IsSequenced = true } }, "misreads"),
+            (real with { Control = _ => [.. FrameEnvelope.Write("a"u8, [], "b"u8)] }, "control message"),
+        ];
+        Assert.All(
+            changes,
+            change =>
+                Assert.Contains(change.Expected, new FastPathCheck(system, change.Codec).FindMismatch(), StringComparison.Ordinal)
+        );
+    }
+
+    [Fact]
+    public async Task Self_check_fails_when_frames_are_not_bound_to_their_serializer()
+    {
+        await using var node = UdpSystem.Start();
+        Assert.Contains("serialization-bindings", FastPathCheck.Run((ExtendedActorSystem)node.System), StringComparison.Ordinal);
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task Transport_warns_once_and_uses_Akka_when_the_self_check_fails(bool throws)
+    {
+        const string Logger = "\nakka.loggers = [\"Akka.TestKit.TestEventListener, Akka.TestKit\"]\n";
+        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames + Logger);
+        using var kit = new TestKit(node.System);
+        FrameWays.Of(node.System).SelfCheck = _ => throws ? throw new MissingMethodException("injected") : "injected";
+        await kit
+            .EventFilter.Warning(pattern: new("^F117 .*injected.*fast-path = off"))
+            .ExpectOneAsync(UdpSystem.Timeout, () => AssertAkkaCarriesFramesAsync(node));
+    }
+
+    [Fact]
+    public async Task Transport_uses_Akka_and_skips_the_self_check_when_the_fast_path_is_off()
+    {
+        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames + Off);
+        var checks = 0;
+        FrameWays.Of(node.System).SelfCheck = _ => $"check {++checks}";
+        await AssertAkkaCarriesFramesAsync(node);
+        Assert.Equal(0, checks);
+    }
+
+    // Akka's mailboxes are unbounded, so without this limit a coordinator would encode all large replies at the same time.
+    [Fact]
+    public async Task HasRoom_limits_the_bytes_inside_Akka_when_the_fast_path_is_off()
+    {
+        await using var node = UdpSystem.Start(hocon: FrameWaysTests.Frames + Off);
+        await using var peer = UdpSystem.Start(hocon: FrameWaysTests.Frames);
+        await node.TalkWith(peer);
+        var (ways, akka) = (FrameWays.Of(node.System), new FrameWaysTests.Ghost(peer.System, "recorder"));
+        var recorder = ways.To(akka);
+        recorder.Tell(new Frame(new byte[600_000]), ActorRefs.NoSender);
+        Assert.True(ways.HasRoom(peer.Address));
+        recorder.Tell(new Frame(new byte[600_000]), ActorRefs.NoSender);
+        Assert.False(ways.HasRoom(peer.Address));
+        foreach (var (message, _) in akka.Told)
+            node.At(peer, "recorder").Tell(message);
+        await UdpSystem.Until(() => peer.Received.Count == 2, "both frames");
+        Assert.True(ways.HasRoom(peer.Address));
+    }
+
+    [Fact]
+    public async Task Backlog_empties_when_its_last_frame_is_written_whichever_thread_serialized_it()
+    {
+        var (backlog, first, last) = (new AkkaBacklog(), new Frame("first"u8.ToArray()), new Frame("last"u8.ToArray()));
+        backlog.Send(ActorRefs.Nobody, first, null);
+        backlog.Send(ActorRefs.Nobody, last, null);
+        backlog.OnWritten("an earlier frame with the word last"u8);
+        Assert.Equal((false, 9), (backlog.IsEmpty, backlog.Bytes));
+        await Task.Factory.StartNew(last.Serialize, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        backlog.OnWritten("heartbeat"u8);
+        Assert.Equal((false, 0), (backlog.IsEmpty, backlog.Bytes));
+        backlog.OnWritten("[last]"u8);
+        Assert.True(backlog.IsEmpty);
+    }
+
+    [Fact]
+    public async Task Mixed_cluster_recovers_relays_and_serves_large_values_to_clients_with_either_setting()
+    {
+        await using var cluster = await TestCluster.StartAsync([1, 1, 1], Off);
+        var nodes = Enumerable.Range(0, 3).Select(cluster.NameOf).ToArray();
+        var options = new FirecloudClientOptions
+        {
+            ConnectTimeout = UdpSystem.Timeout,
+            OperationTimeout = UdpSystem.Timeout,
+            QuorumGrace = UdpSystem.Timeout,
+        };
+        await using var slow = await FirecloudClient.ConnectAsync(nodes, options with { FastPath = false });
+        await using var fast = await FirecloudClient.ConnectAsync(nodes, options);
+        await AssertTransfersAsync(slow, fast, "before");
+
+        await cluster.CrashAsync(1);
+        cluster.StartNode(1, On);
+        foreach (var node in cluster.Up)
+            await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+        Assert.Equal([false, true, false], cluster.Up.Select(node => FrameWays.Of(cluster.System(node)).IsEnabled));
+
+        await cluster.CutAsync([0], [1]);
+        await cluster.UntilAsync(0, s => s.Members[1].Route == $"via {nodes[2]}");
+        await cluster.UntilAsync(1, s => s.Members[0].Route == $"via {nodes[2]}");
+        var relayed = (await UdpTransport.StatisticsOf(cluster.System(2)))!.Relayed;
+        await AssertTransfersAsync(slow, fast, "slow");
+        await AssertTransfersAsync(fast, slow, "fast");
+        Assert.True((await UdpTransport.StatisticsOf(cluster.System(2)))!.Relayed > relayed);
+
+        // Without node 2, every quorum consists of one node with each setting.
+        await cluster.CutAsync([0], [1], heal: true);
+        await cluster.UntilAsync(0, s => s.Members[1].Route == "direct");
+        await cluster.UntilAsync(1, s => s.Members[0].Route == "direct");
+        await cluster.CrashAsync(2);
+        await AssertTransfersAsync(fast, slow, "after");
+        Assert.True((await slow.GetAsync("before-1000000")).Result!.Value.Span.SequenceEqual(ValueOf(1_000_000)));
+    }
+
+    [Theory]
+    [InlineData(true)]
+    [InlineData(false)]
+    public void Client_option_sets_the_transport_setting(bool fastPath)
+    {
+        var config = ClientSystem.ConfigOf(new FirecloudClientOptions { FastPath = fastPath });
+        Assert.Equal(fastPath, new UdpSettings(config.GetConfig(UdpSettings.Section)).FastPath);
+    }
+
+    private static async Task AssertTransfersAsync(FirecloudClient writer, FirecloudClient reader, string prefix)
+    {
+        foreach (var size in (int[])[1, 1_000, 100_000, 1_000_000])
+        {
+            var put = await writer.PutAsync($"{prefix}-{size}", ValueOf(size));
+            Assert.True(put.IsDone, $"{put}");
+            Assert.True((await reader.GetAsync($"{prefix}-{size}")).Result!.Value.Span.SequenceEqual(ValueOf(size)), $"{size} bytes");
+        }
+    }
+
+    private static byte[] ValueOf(int size)
+    {
+        var value = new byte[size];
+        new Random(size).NextBytes(value);
+        return value;
+    }
+
+    // A ghost stands in for Akka's reference when sending. When receiving, only the fast path could find the ghost, whereas
+    // Akka finds the real recorder at the same path.
+    private static async Task AssertAkkaCarriesFramesAsync(UdpSystem node)
+    {
+        await using var peer = UdpSystem.Start(hocon: FrameWaysTests.Frames);
+        var ways = FrameWays.Of(node.System);
+        var (inbound, outbound) = (new FrameWaysTests.Ghost(node.System, "recorder"), new FrameWaysTests.Ghost(peer.System, "x"));
+        ways.Open(inbound);
+        await node.TalkWith(peer);
+
+        ways.To(outbound).Tell(new Frame((byte[])[1]), ActorRefs.NoSender);
+        Assert.Equal([1], Assert.IsType<Frame>(Assert.Single(outbound.Told).Message).Bytes.ToArray());
+
+        FrameWays.Of(peer.System).To(inbound).Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
+        await UdpSystem.Until(() => !node.Received.IsEmpty || !inbound.Told.IsEmpty, "the frame");
+        Assert.Empty(inbound.Told);
+        Assert.Equal([2], Assert.IsType<Frame>(Assert.Single(node.Received)).Bytes.ToArray());
+    }
+
+    /// <summary>Simulates an Akka.Remote release whose codec differs from the real one.</summary>
+    private sealed record ChangedCodec(IAkkaCodec Real) : IAkkaCodec
+    {
+        public Func<IActorRef?, IActorRef?> Sender { get; init; } = sender => sender;
+        public Func<object, object> Message { get; init; } = message => message;
+        public Func<byte[], byte[]> Encoded { get; init; } = bytes => bytes;
+        public Func<byte[], byte[]> Control { get; init; } = bytes => bytes;
+        public Func<DecodedMessage, DecodedMessage> Decoded { get; init; } = decoded => decoded;
+
+        public byte[] Encode(IActorRef recipient, IActorRef? sender, object message) =>
+            Encoded(Real.Encode(recipient, Sender(sender), Message(message)));
+
+        public IReadOnlyList<byte[]> EncodeControlMessages() => [.. Real.EncodeControlMessages().Select(Control)];
+
+        public DecodedMessage Decode(ReadOnlySpan<byte> bytes) => Decoded(Real.Decode(bytes));
+    }
+}

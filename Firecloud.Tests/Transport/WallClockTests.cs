@@ -1,0 +1,123 @@
+// WallClockTests.cs - the transport's timing guarantees on real sockets. These tests measure real time or starve the thread pool,
+// so no other test may run at the same time.
+using System.Collections.Concurrent;
+using System.Diagnostics;
+using System.Net;
+using System.Net.Sockets;
+using Akka.Actor;
+using Akka.Remote.Transport;
+using Firecloud.Transport;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.Transport;
+
+[Collection("Exclusive")]
+public sealed class WallClockTests(ITestOutputHelper output)
+{
+    [Fact]
+    public async Task Transport_detects_a_crash_within_600_ms_and_reaches_the_restarted_peer()
+    {
+        await using var a = Start();
+        var b = Start();
+        var events = Subscribe(a);
+        await a.AskUntilAnswered(b);
+        var watch = Stopwatch.StartNew();
+        await b.Manage(new Crash());
+        await UdpSystem.Until(() => events.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
+        output.WriteLine($"noticed after {watch.ElapsedMilliseconds} ms");
+        Assert.True(watch.ElapsedMilliseconds < 600, $"noticed after {watch.ElapsedMilliseconds} ms");
+        await b.System.Terminate();
+        await using var again = Start(b.Address.Port!.Value);
+        var took = await a.AskUntilAnswered(again, TimeSpan.FromSeconds(3));
+        output.WriteLine($"reached after {took.TotalMilliseconds:0} ms");
+        await UdpSystem.Until(() => events.Last() is PeerReachable, "PeerReachable", 2);
+    }
+
+    [Theory]
+    [InlineData(1, 1)]
+    [InlineData(1, 0)]
+    [InlineData(0, 1)]
+    public async Task Transport_drops_messages_during_a_partition_and_resumes_within_400_ms(double dropIn, double dropOut)
+    {
+        await using var a = Start();
+        await using var b = Start();
+        var (fromA, fromB) = (Subscribe(a), Subscribe(b));
+        await a.AskUntilAnswered(b);
+        await b.AskUntilAnswered(a);
+        var before = (await a.Peer(b)).Associations;
+        await a.Fault(b, new LinkFault { DropIn = dropIn, DropOut = dropOut });
+        await UdpSystem.Until(() => fromA.LastOrDefault() is PeerUnreachable && fromB.LastOrDefault() is PeerUnreachable, "both sides notice", 2);
+        for (var i = 0; i < 100; i++)
+            a.At(b, "recorder").Tell(i);
+        await UdpSystem.Until(() => a.Peer(b).Result.MessagesDropped >= 100, "messages are dropped", 2);
+        // The partition lasts long enough for the probe interval to reach its max of 100 ms.
+        await Task.Delay(200);
+        await a.Fault(b, null);
+        var watch = Stopwatch.StartNew();
+        await UdpSystem.Until(
+            () => fromA.LastOrDefault() is PeerReachable && fromB.LastOrDefault() is PeerReachable,
+            "both sides notice the heal",
+            2
+        );
+        output.WriteLine($"healed after {watch.ElapsedMilliseconds} ms");
+        Assert.True(watch.ElapsedMilliseconds < 400, $"healed after {watch.ElapsedMilliseconds} ms");
+        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(3));
+        await b.AskUntilAnswered(a, TimeSpan.FromSeconds(3));
+        Assert.Equal(before, (await a.Peer(b)).Associations);
+        Assert.Empty(b.Received);
+    }
+
+    [Fact]
+    public async Task Peer_stays_reachable_while_the_thread_pool_is_starved()
+    {
+        await using var a = Start();
+        await using var b = Start();
+        await a.AskUntilAnswered(b);
+        var (fromA, fromB) = (Subscribe(a), Subscribe(b));
+        using var stop = new CancellationTokenSource();
+        var hogs = Enumerable
+            .Range(0, 4 * Environment.ProcessorCount)
+            .Select(_ =>
+                Task.Run(() =>
+                {
+                    while (!stop.IsCancellationRequested)
+                        Thread.SpinWait(1_000);
+                })
+            )
+            .ToArray();
+        var done = new TaskCompletionSource();
+        new Thread(() =>
+        {
+            stop.Token.WaitHandle.WaitOne(TimeSpan.FromSeconds(1)); // about three times unreachable-after
+            stop.Cancel();
+            done.SetResult();
+        }).Start();
+        await done.Task;
+        await Task.WhenAll(hogs);
+        await a.AskUntilAnswered(b, TimeSpan.FromSeconds(3));
+        Assert.Empty(fromA);
+        Assert.Empty(fromB);
+    }
+
+    [Fact]
+    public async Task Associate_to_a_silent_port_fails_after_the_connect_timeout()
+    {
+        await using var host = Start();
+        var transport = new UdpTransport(host.System, UdpTransport.DefaultConfig().GetConfig(UdpSettings.Section));
+        await transport.Listen();
+        using var silent = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
+        var watch = Stopwatch.StartNew();
+        var task = transport.Associate(new Address("udp", "test", "127.0.0.1", ((IPEndPoint)silent.Client.LocalEndPoint!).Port));
+        var error = await Assert.ThrowsAsync<InvalidAssociationException>(() => task);
+        var elapsedMs = watch.ElapsedMilliseconds;
+        await transport.Shutdown();
+        Assert.Contains("no answer within", error.Message, StringComparison.Ordinal);
+        Assert.InRange(elapsedMs, 500, 1_500);
+    }
+
+    private static UdpSystem Start(int port = 0) => UdpSystem.Start(port, UdpSystem.FailureDetection);
+
+    private static ConcurrentQueue<object> Subscribe(UdpSystem system) =>
+        system.Subscribe(typeof(PeerReachable), typeof(PeerUnreachable));
+}
