@@ -124,14 +124,16 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public async Task Backlog_empties_when_its_last_frame_is_written_whichever_thread_serialized_it()
+    public void Backlog_empties_when_its_last_frame_is_written_whichever_thread_serialized_it()
     {
         var (backlog, first, last) = (new AkkaBacklog(), new Frame("first"u8.ToArray()), new Frame("last"u8.ToArray()));
         backlog.Send(ActorRefs.Nobody, first, null);
         backlog.Send(ActorRefs.Nobody, last, null);
         backlog.OnWritten("an earlier frame with the word last"u8);
         Assert.Equal((false, 9), (backlog.IsEmpty, backlog.Bytes));
-        await Task.Factory.StartNew(last.Serialize, CancellationToken.None, TaskCreationOptions.LongRunning, TaskScheduler.Default);
+        var serializer = new Thread(() => last.Serialize());
+        serializer.Start();
+        serializer.Join();
         backlog.OnWritten("heartbeat"u8);
         Assert.Equal((false, 0), (backlog.IsEmpty, backlog.Bytes));
         backlog.OnWritten("[last]"u8);
@@ -191,7 +193,8 @@ public sealed class FastPathTests
         {
             var put = await writer.PutAsync($"{prefix}-{size}", ValueOf(size));
             Assert.True(put.IsDone, $"{put}");
-            Assert.True((await reader.GetAsync($"{prefix}-{size}")).Result!.Value.Span.SequenceEqual(ValueOf(size)), $"{size} bytes");
+            var entry = (await reader.GetAsync($"{prefix}-{size}")).Result!;
+            Assert.True(entry.Value.Span.SequenceEqual(ValueOf(size)), $"{size} bytes");
         }
     }
 

@@ -54,7 +54,9 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         var before = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
         using var stop = new CancellationTokenSource();
         var responses = new int[Pairs.Count()];
-        var talk = Pairs.Select((p, i) => TalkAsync(p.From, p.To, () => Interlocked.Increment(ref responses[i]), stop.Token)).ToArray();
+        var talk = Pairs
+            .Select((p, i) => TalkAsync(p.From, p.To, () => Interlocked.Increment(ref responses[i]), stop.Token))
+            .ToArray();
         await UntilEachPairProgressesAsync(responses);
         foreach (var cut in cuts.Split(' '))
             await CutAsync(cut[0] - '0', cut[1] - '0', true);
@@ -115,7 +117,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             "a partition"
         );
         await UdpSystem.Until(
-            () => cuts.All(c => !_nodes[c.A].Peer(_nodes[c.B]).Result.RouteKnown && !_nodes[c.B].Peer(_nodes[c.A]).Result.RouteKnown),
+            () =>
+                cuts.All(c =>
+                    !_nodes[c.A].Peer(_nodes[c.B]).Result.RouteKnown && !_nodes[c.B].Peer(_nodes[c.A]).Result.RouteKnown
+                ),
             "no route across the partition"
         );
         foreach (var (a, b) in cuts)
