@@ -26,6 +26,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private readonly RequestTraces _traces = new();
     private readonly OperationMeter _meter = new();
     private readonly WaitingReplies _replies;
+    private readonly OwnershipTracker _ownership;
     private NodeContext _node;
     private Pace _pace = null!;
     private LinksChanged? _links;
@@ -42,6 +43,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             _traces.End(batch);
             _node.EncodeToSend(batch).SendTo(gateway, Self);
         });
+        _ownership = new OwnershipTracker(node.Configuration.Shards);
         var settings = node.Settings;
         var limits = new CoordinatorLimits(settings.Gateway, settings.Proposer, settings.MaxGateways, settings.FrameSize)
         {
@@ -315,6 +317,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.OnTick(now);
         TakeEarly();
         _node.Counters.ShardsHeld = _coordinator.Proposer.ShardsHeld;
+        if (_ownership.TakeChange(_coordinator.Proposer) is { } owned)
+            Context.Parent.Tell(owned, Self);
         _node.Counters.RequestsPending = _coordinator.Gateway.Pending;
         if (_meter.Summary(now) is { } operations)
             _node.Counters.Operations = operations;

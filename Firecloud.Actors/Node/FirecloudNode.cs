@@ -122,6 +122,15 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         return query.Answer.Task;
     }
 
+    /// <summary>Sends the node's current state to an actor as <see cref="INodeEvent"/>s, followed by all later changes.</summary>
+    /// <remarks>The subscription ends when the actor stops or unsubscribes from the EventStream.</remarks>
+    /// <param name="subscriber">An actor in this process.</param>
+    public void Subscribe(IActorRef subscriber)
+    {
+        ArgumentNullException.ThrowIfNull(subscriber);
+        _actor.Tell(new NodeEventsActor.Subscribe(subscriber), ActorRefs.NoSender);
+    }
+
     /// <summary>This node's status.</summary>
     /// <param name="timeout">How long to wait for it.</param>
     public Task<NodeStatus> StatusAsync(TimeSpan timeout) => _actor.Ask<NodeStatus>(new StatusRequest(), timeout);

@@ -26,6 +26,7 @@ internal sealed class NodeActor : UntypedActor
     private IActorRef _master = ActorRefs.Nobody;
     private IActorRef _scans = ActorRefs.Nobody;
     private IActorRef _watch = ActorRefs.Nobody;
+    private IActorRef _events = ActorRefs.Nobody;
     private bool _leaves;
     private IActorRef _links = ActorRefs.Nobody;
 
@@ -46,6 +47,7 @@ internal sealed class NodeActor : UntypedActor
         var system = Context.System;
         var provider = ((ExtendedActorSystem)system).Provider;
         var ways = FrameWays.Of(system);
+        _events = Context.ActorOf(Props.Create(() => new NodeEventsActor(_node.Configuration, _node.Self)), "events");
         // A disk may keep its reader waiting for longer than others wait for this node's signs of life.
         var ofReplica = _node.Settings.Storage.IsOnDisk ? BlockingActorMailbox.Id : Mailboxes.DefaultMailboxId;
         var replica = Context.ActorOf(
@@ -108,6 +110,10 @@ internal sealed class NodeActor : UntypedActor
             case LinksChanged:
                 _master.Forward(message);
                 _watch.Forward(message);
+                _events.Forward(message);
+                break;
+            case ShardsOwned or NodeEventsActor.Subscribe:
+                _events.Forward(message);
                 break;
             case StatusRequest:
                 _master.Forward(message);
@@ -151,7 +157,7 @@ internal sealed class NodeActor : UntypedActor
         _adopted(_node);
         if (isNext)
             TellTransport();
-        foreach (var actor in (IActorRef[])[_node.Peers[_node.Self].Coordinator, _links, _master, _scans, _watch])
+        foreach (var actor in (IActorRef[])[_node.Peers[_node.Self].Coordinator, _links, _master, _scans, _watch, _events])
             actor.Tell(adopted, Self);
     }
 

@@ -59,6 +59,10 @@ internal sealed record Removed(ConfigurationRecord Record);
 /// <param name="Reason">How that is known, for people.</param>
 internal sealed record MemoryOutdated(ulong Memory, string Reason);
 
+/// <summary>Sent by the coordinator when the set of shards that it owns has changed.</summary>
+/// <param name="Shards">All shards that it owns now, in ascending order.</param>
+internal sealed record ShardsOwned(IReadOnlyList<int> Shards);
+
 /// <summary>From the replica: its store can't be used any more.</summary>
 /// <param name="Reason">What happened, for people.</param>
 internal sealed record StoreFailed(string Reason);

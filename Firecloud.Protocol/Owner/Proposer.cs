@@ -181,6 +181,9 @@ internal sealed class Proposer
     /// <summary>This node's owner of a shard, whether it holds it or not.</summary>
     public ShardOwner Owner(int shard) => _shards[shard] ??= new ShardOwner(Context, shard);
 
+    /// <summary>Returns true if this node currently holds a ballot for the shard.</summary>
+    public bool Owns(int shard) => _shards[shard] is { Holds: true };
+
     // What a replica asks for is done where the shard is, if there is room for it.
     private bool IsMine(Key key, out ShardOwner owner)
     {

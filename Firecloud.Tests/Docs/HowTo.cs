@@ -1,4 +1,7 @@
 // HowTo.cs - the code of docs/how-to/: what stands between a page's marks is on that page, word for word, and HowToTests runs it.
+using Akka.Actor;
+using Akka.Actor.Dsl;
+using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Tests.Extensions;
 using Microsoft.AspNetCore.Builder;
@@ -46,6 +49,20 @@ internal static class HowTo
         };
         // counter.md ends
         return text;
+    }
+
+    public static IActorRef FollowNodeEvents(ActorSystem system, Action<string> log)
+    {
+        // node-events.md begins
+        var listener = system.ActorOf(actor =>
+        {
+            actor.Receive<MemberUnreachable>((e, _) => log($"{e.Address} is unreachable"));
+            actor.Receive<QuorumChanged>((e, _) => log(e.HasQuorum ? "serving" : "no quorum"));
+            actor.Receive<INodeEvent>((_, _) => { }); // Ignore the other events.
+        });
+        FirecloudNode.Start(system).Subscribe(listener);
+        // node-events.md ends
+        return listener;
     }
 
     public static async Task LockAsync(FirecloudClient store, Func<string, CancellationToken, Task> write)

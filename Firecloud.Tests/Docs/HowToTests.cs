@@ -1,6 +1,7 @@
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net;
+using System.Threading.Channels;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.Tests.Client;
@@ -51,6 +52,17 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
             );
         }
         Assert.Equal(1, loaded);
+    }
+
+    [Fact]
+    public async Task NodeEvents()
+    {
+        var lines = Channel.CreateUnbounded<string>();
+        var system = fixture.Cluster.System(0);
+        var listener = HowTo.FollowNodeEvents(system, line => lines.Writer.TryWrite(line));
+        using var timeout = new CancellationTokenSource(TimeSpan.FromSeconds(60));
+        Assert.True(await lines.Reader.ReadAllAsync(timeout.Token).ContainsAsync("serving"));
+        system.Stop(listener);
     }
 
     [Fact]

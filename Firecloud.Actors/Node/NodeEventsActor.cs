@@ -1,0 +1,106 @@
+using Akka.Actor;
+using Firecloud.Actors.Shared;
+using Firecloud.Protocol;
+
+namespace Firecloud.Actors.Node;
+
+/// <summary>Converts the node's internal notifications to <see cref="INodeEvent"/>s and publishes the changes.</summary>
+/// <remarks>
+/// This actor is the only publisher, so a new subscriber misses no change between the current state and its subscription.
+/// </remarks>
+internal sealed class NodeEventsActor : UntypedActor
+{
+    private readonly int _self;
+    private Configuration _configuration;
+    private string[] _reachable = [];
+    private VotingStateChanged _state = new(VotingState.Waiting);
+    private QuorumChanged _quorum;
+    private ShardOwnershipChanged _ownership = new([]);
+
+    public NodeEventsActor(Configuration configuration, int self)
+    {
+        (_configuration, _self) = (configuration, self);
+        _quorum = new QuorumChanged(0, configuration.Votes.Quorum);
+    }
+
+    protected override void OnReceive(object message)
+    {
+        switch (message)
+        {
+            case Subscribe subscribe:
+                foreach (var current in CurrentState())
+                    subscribe.Subscriber.Tell(current, ActorRefs.NoSender);
+                Context.System.EventStream.Subscribe(subscribe.Subscriber, typeof(INodeEvent));
+                break;
+            case RecordAdopted adopted:
+                OnConfiguration(adopted.Record.Configuration);
+                break;
+            case LinksChanged links:
+                OnLinks(links);
+                break;
+            case ShardsOwned owned:
+                Publish(_ownership = new ShardOwnershipChanged(owned.Shards));
+                break;
+            default:
+                Unhandled(message);
+                break;
+        }
+    }
+
+    private static void Publish(INodeEvent change) => Context.System.EventStream.Publish(change);
+
+    private static void PublishIfChanged<T>(ref T last, T current)
+        where T : INodeEvent
+    {
+        if (current.Equals(last))
+            return;
+        last = current;
+        Publish(current);
+    }
+
+    private static VotingState ToVotingState(NodeState state) =>
+        state switch
+        {
+            NodeState.Voting => VotingState.Voting,
+            NodeState.LostMemory => VotingState.Recovering,
+            NodeState.StoreFailed => VotingState.Failed,
+            _ => VotingState.Waiting,
+        };
+
+    private INodeEvent[] CurrentState() =>
+        [Membership(), _state, .. _reachable.Select(address => new MemberReachable(address)), _quorum, _ownership];
+
+    private MembershipChanged Membership() =>
+        new(_configuration.Epoch, Slots(_configuration.Votes.AllMembers).ToDictionary(AddressOf, i => _configuration.Votes[i]));
+
+    private void OnConfiguration(Configuration configuration)
+    {
+        if (configuration.Epoch == _configuration.Epoch)
+            return;
+        _configuration = configuration;
+        Publish(Membership());
+    }
+
+    private void OnLinks(LinksChanged links)
+    {
+        // The bit masks of an earlier epoch may refer to other members.
+        if (links.Epoch != _configuration.Epoch)
+            return;
+        PublishIfChanged(ref _state, new VotingStateChanged(ToVotingState(links.State)));
+        string[] reachable = [.. Slots(links.Reachable).Where(i => i != _self).Select(AddressOf)];
+        foreach (var address in _reachable.Except(reachable))
+            Publish(new MemberUnreachable(address));
+        foreach (var address in reachable.Except(_reachable))
+            Publish(new MemberReachable(address));
+        _reachable = reachable;
+        PublishIfChanged(ref _quorum, new QuorumChanged(_configuration.Votes.Of(links.Usable), _configuration.Votes.Quorum));
+    }
+
+    private IEnumerable<int> Slots(uint mask) => Enumerable.Range(0, _configuration.Members.Count).Where(i => (mask >> i & 1) != 0);
+
+    private string AddressOf(int slot) => _configuration.Members[slot].ToString();
+
+    /// <summary>Requests the current state as events, followed by all later changes.</summary>
+    /// <param name="Subscriber">The actor that receives the events.</param>
+    internal sealed record Subscribe(IActorRef Subscriber);
+}
