@@ -96,7 +96,8 @@ internal sealed class NodeEventsActor : UntypedActor
         PublishIfChanged(ref _quorum, new QuorumChanged(_configuration.Votes.Of(links.Usable), _configuration.Votes.Quorum));
     }
 
-    private IEnumerable<int> Slots(uint mask) => Enumerable.Range(0, _configuration.Members.Count).Where(i => (mask >> i & 1) != 0);
+    private IEnumerable<int> Slots(uint mask) =>
+        Enumerable.Range(0, _configuration.Members.Count).Where(i => (mask >> i & 1) != 0);
 
     private string AddressOf(int slot) => _configuration.Members[slot].ToString();
 

@@ -93,7 +93,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         EntryVersion highest;
         await using (var cluster = await TestCluster.StartAsync())
         {
-            await MemberTests.OrderAsync(cluster, 0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
+            await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
             await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
             highest = (await client.PutAsync("key", "value")).Result;
             Assert.Equal(3u, highest.Ballot.Epoch);
@@ -119,7 +119,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         {
             found.Add(Encoding.UTF8.GetString(record.Key));
             if (found.Count == 100)
-                await MemberTests.OrderAsync(cluster, 0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
+                await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
         }
         Assert.Equal(Enumerable.Range(0, 600).Select(i => $"k{i}").Order(), found.Order());
     }

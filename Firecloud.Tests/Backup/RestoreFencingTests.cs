@@ -33,7 +33,7 @@ public sealed class RestoreFencingTests : IDisposable
             lastToken = await LockAsync(cluster, above: lastToken);
             if (generation == 2)
                 break;
-            await MemberTests.OrderAsync(cluster, 0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
+            await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
             lastToken = await LockAsync(cluster, above: lastToken);
             await ForceRecoveryAsync(cluster);
             lastToken = await LockAsync(cluster, above: lastToken);
@@ -66,7 +66,7 @@ public sealed class RestoreFencingTests : IDisposable
             await using var exporter = await FirecloudClient.ConnectAsync(source.NameOf(0));
             Assert.True((await exporter.PutAsync("key", "value")).IsDone);
             await FirecloudLines.ExportAsync(exporter, lines);
-            await MemberTests.OrderAsync(source, 0, new MemberRequest(MemberOrder.MoveMaster, source.NameOf(1), ""));
+            await source.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, source.NameOf(1), ""));
             lastToken = await LockAsync(source, above: "");
         }
         await using var target = await TestCluster.StartAsync([1, 1, 1]);

@@ -43,7 +43,7 @@ public sealed class LearnedMembershipTests
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
         await using var local = FirecloudClient.For(cluster.System(1));
         cluster.StartSpare(3, place: 3);
-        await MemberTests.OrderAsync(cluster, 0, new MemberRequest(MemberOrder.Add, "", cluster.NameOf(3), 1));
+        await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.Add, "", cluster.NameOf(3), 1));
         foreach (var each in new[] { client, local })
             await UntilAsync(() => Task.FromResult(each.Nodes.Contacts.Contains(cluster.NameOf(3))));
     }

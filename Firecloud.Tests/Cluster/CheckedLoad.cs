@@ -22,30 +22,68 @@ internal sealed record LoadResult(int Done, int Refused, int Unknown, double Lon
         );
 }
 
-/// <summary>Some clients, all operations, one history.</summary>
-/// <param name="nodes">Addresses, host:port.</param>
-/// <param name="keys">How many keys they share; and a tenth as many counters, at least 3.</param>
-/// <param name="seed">Of the choice of operations and keys.</param>
-/// <param name="clients">How many clients.</param>
-/// <param name="secret">The clients'; null for none.</param>
-/// <param name="prefix">Of the keys: a load begins with keys that nobody has written.</param>
-internal sealed class CheckedLoad(string[] nodes, int keys, int seed, int clients = 8, string? secret = null, string prefix = "")
+/// <summary>Runs concurrent clients with all kinds of operations and checks that their history is linearizable.</summary>
+internal sealed class CheckedLoad
 {
     private readonly HistoryRecorder _recorder = new();
+    private readonly int _keys;
+    private readonly int _seed;
+    private readonly string _prefix = "";
+    private readonly int _clientCount;
+    private readonly Func<int, CancellationToken, Task> _runClient;
+    private Task[] _running = [];
     private long _operations;
     private double _longest;
+    private volatile bool _isBursting;
+
+    /// <summary>Creates a load that connects its own clients.</summary>
+    /// <param name="nodes">The nodes' addresses as host:port.</param>
+    /// <param name="keys">The number of shared keys. The load also uses a tenth as many counters, and at least 3.</param>
+    /// <param name="seed">The seed that selects operations and keys.</param>
+    /// <param name="clients">The number of clients.</param>
+    /// <param name="secret">The clients' secret, or null for none.</param>
+    /// <param name="prefix">The prefix of all keys. The check requires keys that were not written before.</param>
+    public CheckedLoad(string[] nodes, int keys, int seed, int clients = 8, string? secret = null, string prefix = "")
+    {
+        (_keys, _seed, _clientCount, _prefix) = (keys, seed, clients, prefix);
+        // The timeouts exceed the duration of any injected fault, so a timeout never explains a refused or unknown result.
+        var options = new FirecloudClientOptions
+        {
+            OperationTimeout = TimeSpan.FromSeconds(15),
+            ConnectTimeout = TimeSpan.FromSeconds(60),
+            Secret = secret,
+        };
+        _runClient = async (number, stop) =>
+        {
+            await using var client = await FirecloudClient.ConnectAsync(nodes, options, stop);
+            await RunClientAsync(client, number, stop);
+        };
+    }
+
+    /// <summary>Creates a load for existing clients, which the caller closes.</summary>
+    /// <param name="clients">The clients. A client that is closed during the run stops sending operations.</param>
+    /// <param name="keys">The number of shared keys. The load also uses a tenth as many counters, and at least 3.</param>
+    /// <param name="seed">The seed that selects operations and keys.</param>
+    public CheckedLoad(IReadOnlyList<FirecloudClient> clients, int keys, int seed)
+    {
+        (_keys, _seed, _clientCount) = (keys, seed, clients.Count);
+        _runClient = (number, stop) => RunClientAsync(clients[number], number, stop);
+    }
+
+    /// <summary>The pause between two operations of a client outside bursts. A pause saves CPU time while a test waits.</summary>
+    public TimeSpan ThinkTime { get; init; }
 
     /// <summary>Operations that have ended so far.</summary>
     public long Operations => Interlocked.Read(ref _operations);
+
+    /// <summary>All operations that were started so far, with their results.</summary>
+    public IReadOnlyList<Operation> History => _recorder.ToHistory();
 
     /// <summary>Runs clients until the faults are over; fails where the history can't be explained.</summary>
     public async Task<LoadResult> RunAsync(Func<Task> faults)
     {
         using var stop = new CancellationTokenSource();
-        var running = Enumerable
-            .Range(0, clients)
-            .Select(i => Task.Run(() => ClientAsync(i, new Random(seed + i), stop.Token)))
-            .ToArray();
+        _running = [.. Enumerable.Range(0, _clientCount).Select(i => Task.Run(() => _runClient(i, stop.Token)))];
         try
         {
             await faults();
@@ -53,43 +91,59 @@ internal sealed class CheckedLoad(string[] nodes, int keys, int seed, int client
         finally
         {
             await stop.CancelAsync();
-            await Task.WhenAll(running);
+            await Task.WhenAll(_running);
         }
-        var history = _recorder.ToHistory();
+        var history = History;
         var result = LinearizabilityChecker.Check(history);
-        Assert.True(result.IsOk, $"seed {seed}\n{result}");
+        Assert.True(result.IsOk, $"seed {_seed}\n{result}");
         int Count(Outcome outcome) => history.Count(o => o.Answer.Outcome == outcome);
         return new LoadResult(Count(Outcome.Done), Count(Outcome.Refused), Count(Outcome.Unknown), _longest);
     }
 
-    private async Task ClientAsync(int number, Random random, CancellationToken stop)
+    /// <summary>Runs at least the given number of operations without think time. Call it during <see cref="RunAsync"/>.</summary>
+    /// <param name="operations">The number of operations to complete.</param>
+    /// <param name="halfway">An action, such as a crash, that runs after half of the operations while more are in flight.</param>
+    public async Task BurstAsync(int operations, Func<Task>? halfway = null)
     {
-        // Longer than any fault: what is refused or unknown is so for another reason than patience.
-        await using var client = await FirecloudClient.ConnectAsync(
-            nodes,
-            new FirecloudClientOptions
-            {
-                OperationTimeout = TimeSpan.FromSeconds(15),
-                ConnectTimeout = TimeSpan.FromSeconds(60),
-                Secret = secret,
-            },
-            stop
-        );
-        for (var i = 0; !stop.IsCancellationRequested; i++)
+        _isBursting = true;
+        await AwaitOperationsAsync(operations / 2);
+        if (halfway is not null)
+            await halfway();
+        await AwaitOperationsAsync(operations - operations / 2);
+        _isBursting = false;
+    }
+
+    // This loop needs no deadline, because every operation ends within the client's timeout.
+    private async Task AwaitOperationsAsync(int count)
+    {
+        var target = Operations + count;
+        while (Operations < target)
         {
-            var key = string.Create(CultureInfo.InvariantCulture, $"{prefix}k{random.Next(keys)}");
+            Assert.False(_running.All(client => client.IsCompleted), "All clients have stopped.");
+            await Task.Delay(2);
+        }
+    }
+
+    private async Task RunClientAsync(FirecloudClient client, int number, CancellationToken stop)
+    {
+        var random = new Random(_seed + number);
+        for (var i = 0; !stop.IsCancellationRequested && client.IsOpen; i++)
+        {
+            var key = string.Create(CultureInfo.InvariantCulture, $"{_prefix}k{random.Next(_keys)}");
             var value = string.Create(CultureInfo.InvariantCulture, $"{number}.{i}");
             var clock = Stopwatch.StartNew();
             await RunOneAsync(client, number, key, value, random);
             Interlocked.Increment(ref _operations);
             lock (_recorder)
                 _longest = Math.Max(_longest, clock.Elapsed.TotalMilliseconds);
+            if (!_isBursting)
+                await Task.Delay(ThinkTime, CancellationToken.None);
         }
     }
 
     private async Task RunOneAsync(FirecloudClient client, int number, string key, string value, Random random)
     {
-        switch (random.Next(10))
+        switch (random.Next(13))
         {
             case < 4:
                 var get = _recorder.Call(Operation.Get(number, key));
@@ -125,10 +179,20 @@ internal sealed class CheckedLoad(string[] nodes, int keys, int seed, int client
                     )
                 );
                 break;
+            case 9:
+                var take = _recorder.Call(Operation.DeleteReturningOld(number, key));
+                var taken = await client.DeleteReturningOldAsync(key);
+                _recorder.Return(take, AnswerOf(taken, r => OldOf(r) with { Version = null }));
+                break;
+            case 10:
+                var known = (await client.GetAsync(key)) is Done<Entry?> { Value: { } read } ? read.Version : default;
+                var casByVersion = _recorder.Call(Operation.CompareAndSetByVersion(number, key, VersionOf(known), value));
+                _recorder.Return(casByVersion, AnswerOf(await client.CompareAndSetAsync(key, known, value), SwapOf));
+                break;
             default:
                 var counter = string.Create(
                     CultureInfo.InvariantCulture,
-                    $"{prefix}counter{random.Next(Math.Max(3, keys / 10))}"
+                    $"{_prefix}counter{random.Next(Math.Max(3, _keys / 10))}"
                 );
                 var add = _recorder.Call(Operation.Increment(number, counter, 1));
                 _recorder.Return(add, AnswerOf(await client.IncrementAsync(counter), n => Answer.Counted(n)));
@@ -143,6 +207,11 @@ internal sealed class CheckedLoad(string[] nodes, int keys, int seed, int client
             return Answer.OldNotKnown(version);
         return Answer.WithOld(replaced.Old is { } old ? System.Text.Encoding.UTF8.GetString(old.Span) : null, version);
     }
+
+    private static Answer SwapOf(Swap swap) =>
+        swap.Swapped ? Answer.Swapped(VersionOf(swap.Version))
+        : swap.Current is { } current ? Answer.NotSwappedBecause(current.Text, VersionOf(current.Version))
+        : Answer.NotSwapped();
 
     private static Answer AnswerOf<T>(Answer<T> answer, Func<T, Answer> done) =>
         answer switch

@@ -5,6 +5,7 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
 using Firecloud.Transport;
 using Xunit;
 
@@ -161,7 +162,7 @@ internal sealed class TestCluster : IAsyncDisposable
         NodeStatus? last = null;
         while (DateTime.UtcNow < end && DateTime.UtcNow < atLast)
         {
-            last = await Node(node).StatusAsync(TimeSpan.FromSeconds(5));
+            last = await Node(node).StatusAsync(Patience);
             if (condition(last))
                 return;
             if (left is not null && left(last) < least)
@@ -180,6 +181,27 @@ internal sealed class TestCluster : IAsyncDisposable
         }
     }
 
+    /// <summary>Submits a membership command to a node and waits until the node reports that the change is complete.</summary>
+    public async Task ChangeMembersAsync(int node, MemberRequest command)
+    {
+        await BeginMemberChangeAsync(node, command);
+        await UntilAsync(node, s => s.Change is null && s.Members.All(m => m.Voting || !m.Reachable));
+    }
+
+    /// <summary>Submits a membership command to a node and waits until the node has installed the committed command.</summary>
+    public async Task BeginMemberChangeAsync(int node, MemberRequest command)
+    {
+        var before = await Node(node).StatusAsync(Patience);
+        var deadline = DateTime.UtcNow + Patience;
+        // A node refuses a command while it suspects a member that the change needs, which can happen on a busy machine.
+        while (await Node(node).OrderAsync(command, Patience) is { Done: false, IsUnknown: false } refusal)
+        {
+            Assert.True(DateTime.UtcNow < deadline, refusal.Message);
+            await Task.Delay(50);
+        }
+        await UntilAsync(node, s => (s.Epoch, s.Revision) != (before.Epoch, before.Revision));
+    }
+
     public Task<OperationResult> PutAsync(int node, string key, string value, int timeoutMs = 5000) =>
         RunAsync(node, key, Operation.Put(Encoding.UTF8.GetBytes(value)), timeoutMs);
 
@@ -195,8 +217,7 @@ internal sealed class TestCluster : IAsyncDisposable
 
     public async ValueTask DisposeAsync()
     {
-        foreach (var node in Up.ToArray())
-            await CrashAsync(node);
+        await Task.WhenAll(Up.ToArray().Select(CrashAsync));
         if (_ownsFolder)
             Directory.Delete(_folder!, recursive: true);
     }

@@ -1,0 +1,100 @@
+using System.Globalization;
+using Firecloud.Tests.Checker;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>Crashes and partitions under the load of concurrent clients, whose history must be linearizable.</summary>
+public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    [Theory]
+    [InlineData(0)]
+    [InlineData(2)]
+    public Task No_increment_is_lost_when_a_node_crashes(int victim) =>
+        CrashOneAsync(victim, operations: 1200, maxLatencyMs: 30_000);
+
+    [Theory]
+    [Trait("Category", "Soak")]
+    [InlineData(0)]
+    [InlineData(2)]
+    public Task No_increment_is_lost_when_a_node_crashes_during_a_long_run(int victim) =>
+        CrashOneAsync(victim, operations: 60_000, maxLatencyMs: 8000);
+
+    [Fact]
+    public Task A_rolling_restart_refuses_no_request() => RestartEachAsync(rounds: 1, operationsPerRestart: 280);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Three_rolling_restarts_refuse_no_request() => RestartEachAsync(rounds: 3, operationsPerRestart: 3000);
+
+    [Fact]
+    public async Task Isolating_each_node_in_turn_refuses_no_request()
+    {
+        await StartClusterAsync(FastAntiEntropy);
+        var load = CreateLoad(LiveNodes);
+
+        var result = await load.RunAsync(async () =>
+        {
+            foreach (var node in LiveNodes)
+            {
+                int[] others = [.. LiveNodes.Except([node])];
+                await load.BurstAsync(140, () => PartitionAsync([node], others));
+                await AwaitVotesAsync(node == 0 ? 3 : 4, others);
+                await load.BurstAsync(140, () => HealAsync([node], others));
+                await AwaitHealthyAsync(); // Two isolated nodes at the same time could leave no quorum.
+            }
+        });
+
+        Assert.True(result is { Done: > 1000, Refused: 0 }, $"{result}");
+        await AwaitAllStatusesAsync(s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
+    }
+
+    private async Task RestartEachAsync(int rounds, int operationsPerRestart)
+    {
+        await StartClusterAsync(WithAkkaCluster);
+        var load = CreateLoad(LiveNodes);
+
+        var result = await load.RunAsync(async () =>
+        {
+            for (var restart = 0; restart < 4 * rounds; restart++)
+            {
+                var node = restart % 4;
+                await load.BurstAsync(operationsPerRestart, () => CrashAsync(node));
+                Start(node);
+                await AwaitHealthyAsync();
+            }
+        });
+
+        Assert.True(result is { Done: > 1000, Refused: 0 }, $"{result}");
+    }
+
+    private async Task CrashOneAsync(int victim, int operations, int maxLatencyMs)
+    {
+        await StartClusterAsync();
+        // Each node has two clients in its own ActorSystem and two that connect over UDP.
+        var load = CreateLoad([.. Enumerable.Range(0, 16).Select(i => i < 8 ? LocalClient(i % 4) : RemoteClient(i % 4))]);
+        var doneBeforeCrash = 0;
+
+        var result = await load.RunAsync(() =>
+            load.BurstAsync(operations, async () =>
+            {
+                await CrashAsync(victim);
+                doneBeforeCrash = load.History.Count(o => o.Answer.Outcome == Outcome.Done);
+            })
+        );
+
+        Assert.True(result.Done - doneBeforeCrash > 100, $"{result}; {doneBeforeCrash} were done before the crash");
+        Assert.True(result.LongestMs < maxLatencyMs, $"{result}");
+        var counters = load.History.Where(o => o.Kind == OperationKind.Increment).ToLookup(o => o.Key, o => o.Answer);
+        Assert.NotEmpty(counters);
+        foreach (var counter in counters)
+        {
+            var done = counter.Where(a => a.Outcome == Outcome.Done).Select(a => a.Number).ToList();
+            var stored = TextOf(await ExpectDoneAsync(LiveNodes[0], counter.Key, Firecloud.Protocol.Operation.Get));
+            var total = int.Parse(stored ?? "0", CultureInfo.InvariantCulture);
+            Assert.Distinct(done);
+            Assert.InRange(total, done.Count, done.Count + counter.Count(a => a.Outcome == Outcome.Unknown));
+        }
+    }
+}

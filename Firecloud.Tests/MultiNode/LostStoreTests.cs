@@ -1,0 +1,143 @@
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Storage;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Cluster;
+using Firecloud.Tests.Wire;
+using Firecloud.Transport;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>
+/// A cluster that lost all its stores does not bootstrap automatically, and a stale store never votes (protocol.md section 7).
+/// </summary>
+public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    [Fact]
+    public async Task Nodes_whose_stores_are_all_corrupt_wait_for_the_bootstrap_command()
+    {
+        await StartClusterAsync(onDisk: true);
+        await PutAsync(0, "key", "value");
+        await CrashAsync(0, 1, 2, 3);
+        for (var node = 0; node < 4; node++)
+            StoreFolder.MarkDamaged(Cluster.FolderOf(node), "marked by the test");
+
+        await StartAndExpectWaitingAsync();
+        await CrashAsync(0, 1, 2, 3);
+        await StartAndExpectWaitingAsync(); // This start finds intact but empty stores.
+
+        NodeActor(2).Tell(new AdminRequest(AdminOrder.Bootstrap), Probe(2));
+        Assert.True((await Probe(2).FishForMessageAsync<AdminReply>(_ => true, Timeout)).Done);
+        await AwaitHealthyAsync();
+        await ExpectValueAsync(1, "key", null);
+
+        async Task StartAndExpectWaitingAsync()
+        {
+            Start(0, 1, 2, 3);
+            // Each node names all others, which shows that the nodes have met and still do not bootstrap.
+            await AwaitAllStatusesAsync(s =>
+                s is { State: "waiting", Cluster: null, Store.SetAside.Count: 1 }
+                && s.Why!.Contains("this node (it ", StringComparison.Ordinal)
+                && s.Members.All(m => m.Node == s.Node || s.Why.Contains(m.Address, StringComparison.Ordinal))
+            );
+            Assert.NotEqual(ResultKind.Done, (await SendAsync(0, "key", Operation.Get, timeoutMs: 300)).Kind);
+        }
+    }
+
+    [Theory]
+    [InlineData(false)]
+    [InlineData(true)]
+    public async Task A_stale_copy_of_a_store_is_moved_aside_and_its_member_recovers(bool changesAddress)
+    {
+        await StartClusterAsync(onDisk: true, spares: 1);
+        await PutAsync(0, "key", "old");
+        await CrashAsync(3);
+        var copy = Cluster.FolderOf(3) + ".yesterday";
+        DamageTests.Copy(Cluster.FolderOf(3), copy);
+        ulong copiedBatch;
+        using (var mark = SyncedMark.Open(copy)!)
+            copiedBatch = mark.Number;
+        Start(3);
+        await AwaitHealthyAsync();
+        await PutAsync(0, "key", "new");
+        // The other members can detect the stale copy only after a heartbeat has reported a later batch to them.
+        await EventuallyAsync(() => Assert.All([0, 1, 2], node => Assert.True(KnownBatchOfNode3(node) > copiedBatch)));
+
+        await CrashAsync(3);
+        ReplaceStore(3, copy);
+        var restarted = changesAddress ? 4 : 3;
+        if (changesAddress)
+        {
+            StartSpare(4, slot: 3, dataDirectoryOf: 3);
+            await Cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.Move, Cluster.NameOf(3), Cluster.NameOf(4)));
+        }
+        else
+        {
+            Start(3);
+        }
+
+        var status = await AwaitStatusAsync(restarted, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] >= 1);
+        var reason = await File.ReadAllTextAsync(Path.Combine(status.Store!.SetAside[0], "REASON"));
+        Assert.Contains("copy from the past", reason, StringComparison.Ordinal);
+        await ExpectValueAsync(restarted, "key", "new");
+    }
+
+    [Fact]
+    public async Task A_member_whose_identity_another_process_uses_stops_voting_until_it_is_restarted()
+    {
+        await StartClusterAsync(onDisk: true);
+        await PutAsync(0, "key", "value");
+        await EventuallyAsync(() => Assert.True(KnownBatchOfNode3(0) > 0));
+
+        // A second process cannot bind the same address here, so the test forges the heartbeat that it would send to node 0.
+        var marks = Cluster.Node(0).Counters.Marks.ToArray();
+        marks[3] = marks[3] with { Batch = marks[3].Batch + 1000 };
+        var heartbeat = new Hello(3, marks[3].Memory, NodeSettings.Fingerprint(Cluster.Node(0).Configuration)) { Marks = marks };
+        NodeActor(0, "links").Tell(new Frame(RandomMessages.Codec.Encode(heartbeat)));
+
+        await AwaitStateAsync(3, VotingState.Failed);
+        await AwaitStatusAsync(3, s => s.Why!.Contains("another process works as this member", StringComparison.Ordinal));
+        await AwaitStatusAsync(1, s => !s.Members[3].Voting && KnownBatchOfNode3(1) == MemoryMark.Shared);
+        await PutAsync(0, "key", "new");
+
+        await CrashAsync(3);
+        Start(3);
+        await AwaitStatusAsync(3, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] == 1);
+    }
+
+    // The other members track the batches of the newer store only, so they detect this copy by its incarnation number.
+    [Fact]
+    public async Task A_store_from_before_its_members_last_recovery_is_moved_aside()
+    {
+        await StartClusterAsync(onDisk: true);
+        await PutAsync(1, "key", "old");
+        await CrashAsync(0);
+        var copy = Cluster.FolderOf(0) + ".yesterday";
+        Directory.Move(Cluster.FolderOf(0), copy);
+        Start(0);
+        await AwaitStateAsync(0, VotingState.Voting);
+
+        await CrashAsync(0);
+        ReplaceStore(0, copy);
+        Start(0);
+        await AwaitStatusAsync(0, HasRecoveredIntoNewStore);
+
+        // This write has a quorum only if the master's two votes count again.
+        await CrashAsync(2, 3);
+        await PutAsync(0, "key", "new");
+    }
+
+    private static bool HasRecoveredIntoNewStore(NodeStatus status) => status is { State: "voting", Store.SetAside.Count: 1 };
+
+    private ulong KnownBatchOfNode3(int atNode) => Cluster.Node(atNode).Counters.Marks[3].Batch;
+
+    private void ReplaceStore(int node, string replacement)
+    {
+        Cluster.Wipe(node);
+        Directory.Move(replacement, Cluster.FolderOf(node));
+    }
+}

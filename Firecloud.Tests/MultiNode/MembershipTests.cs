@@ -1,0 +1,189 @@
+using Akka.Actor;
+using Firecloud.Actors.Node;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Transport;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>Membership changes in a running cluster (protocol.md section 9).</summary>
+public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    private const int RemovedExitCode = 69;
+    private const string WithEventFilters = """
+        akka { loglevel = ERROR, loggers = ["Akka.TestKit.TestEventListener, Akka.TestKit"] }
+        """;
+
+    [Fact]
+    public async Task Clients_are_served_while_members_are_replaced_added_and_removed_and_the_master_moves()
+    {
+        await StartClusterAsync(WithAkkaCluster, spares: 2);
+        var load = CreateLoad([0, 1]);
+
+        var result = await load.RunAsync(async () =>
+        {
+            await load.BurstAsync(200, () => CrashAsync(3));
+            StartSpare(4, slot: 3);
+            await ChangeAsync(0, MemberOrder.Replace, member: 3, newNode: 4);
+            await ChangeAsync(1, MemberOrder.MoveMaster, member: 1);
+            StartSpare(5, slot: 4);
+            await ChangeAsync(2, MemberOrder.Add, newNode: 5);
+            await ChangeAsync(0, MemberOrder.Remove, member: 2);
+            await ChangeAsync(0, MemberOrder.Remove, member: 4);
+            await load.BurstAsync(200);
+        });
+
+        Assert.Equal(0, result.Refused);
+        var membership = await AwaitEventAsync<MembershipChanged>(5, e => e.Epoch == Cluster.Node(0).Configuration.Epoch);
+        Assert.Equal(((int[])[0, 1, 5]).ToDictionary(Cluster.NameOf, _ => 1), membership.Votes);
+    }
+
+    [Fact]
+    public async Task Clients_are_served_while_the_votes_of_a_crashed_master_move_to_another_member()
+    {
+        await StartClusterAsync();
+        var load = CreateLoad([0, 1]);
+
+        var result = await load.RunAsync(async () =>
+        {
+            await load.BurstAsync(200, () => CrashAsync(0));
+            await ChangeAsync(1, MemberOrder.MoveMaster, member: 1);
+            await load.BurstAsync(200);
+        });
+
+        Assert.Equal(0, result.Refused);
+        await AwaitEventAsync<MembershipChanged>(2, e => e.Votes[Cluster.NameOf(1)] == 2);
+    }
+
+    [Fact]
+    public async Task A_removed_member_cannot_start_with_its_old_store_but_can_rejoin_with_an_empty_one()
+    {
+        await StartClusterAsync(onDisk: true);
+        await PutAsync(0, "key", "value");
+        await ChangeAsync(0, MemberOrder.Remove, member: 3);
+        await AwaitShutdownAfterRemovalAsync(3);
+        await CrashAsync(3);
+
+        var refusal = Assert.ThrowsAny<Exception>(() => Start(3));
+        Assert.Contains("no member of this cluster any more", $"{refusal}", StringComparison.Ordinal);
+        await CrashAsync(3);
+
+        Cluster.Wipe(3);
+        Start(3);
+        await AwaitStatusAsync(3, s => s.Why!.Contains("it waits until it is one", StringComparison.Ordinal));
+        await ChangeAsync(1, MemberOrder.Add, newNode: 3);
+        await AwaitStateAsync(3, VotingState.Voting);
+        await ExpectValueAsync(3, "key", "value");
+    }
+
+    [Fact]
+    public async Task A_member_that_moves_to_another_address_keeps_its_store()
+    {
+        await StartClusterAsync(onDisk: true, spares: 1);
+        await PutAsync(0, "key", "value");
+        await CrashAsync(3);
+        StartSpare(4, slot: 3, dataDirectoryOf: 3);
+        Assert.Equal(VotingState.Waiting, await NextStateAsync(4));
+
+        await ChangeAsync(0, MemberOrder.Move, member: 3, newNode: 4);
+
+        Assert.Equal(VotingState.Voting, await NextStateAsync(4)); // A recovery would have been published first.
+        await AwaitEventAsync<MembershipChanged>(4, e => e.Epoch == 2);
+        await ExpectValueAsync(4, "key", "value");
+
+        // The store now contains the new address, so a restart needs no further command.
+        await CrashAsync(4);
+        StartSpare(4, slot: 3, dataDirectoryOf: 3);
+        await AwaitStateAsync(4, VotingState.Voting);
+    }
+
+    [Fact]
+    public async Task A_member_that_missed_its_replacement_shuts_down_and_a_wiped_member_recovers_into_the_new_epoch()
+    {
+        await StartClusterAsync(WithEventFilters, onDisk: true, spares: 1);
+        await PutAsync(0, "key", "value");
+        await CrashAsync(3);
+        StartSpare(4, slot: 3);
+        await ChangeAsync(0, MemberOrder.Replace, member: 3, newNode: 4);
+
+        // The old node 3 starts behind a partition, so that the event filter is installed before the node learns of its removal.
+        int[] members = LiveNodes;
+        await Task.WhenAll(members.Select(member => Cluster.FaultAsync(member, 3, LinkFault.Cut)));
+        Start(3);
+        await CreateEventFilter(Cluster.System(3)).Error(start: "F207").ExpectOneAsync(Timeout, () => HealAsync(members, [3]));
+        await AwaitShutdownAfterRemovalAsync(3);
+
+        // The settings of node 2 still name the initial members.
+        await CrashAsync(2, 3);
+        Cluster.Wipe(2);
+        Start(2);
+        await AwaitEventAsync<MembershipChanged>(2, e => e.Epoch == 2);
+        await AwaitStateAsync(2, VotingState.Voting);
+        await ExpectValueAsync(2, "key", "value");
+    }
+
+    [Fact]
+    public async Task An_unfinished_change_resumes_after_a_restart_of_all_nodes()
+    {
+        await StartClusterAsync(onDisk: true, spares: 1);
+        // The change cannot finish, because the new node is not running.
+        await Cluster.BeginMemberChangeAsync(0, new MemberRequest(MemberOrder.Add, "", Cluster.NameOf(4), 1));
+        foreach (var node in LiveNodes)
+            await AwaitEventAsync<MembershipChanged>(node, e => e.Votes.Count == 5);
+
+        await CrashAsync(0, 1, 2, 3);
+        Start(0, 1, 2, 3);
+        StartSpare(4, slot: 4);
+
+        await AwaitStatusAsync(0, s => s.Change is null && s.Members.All(m => m is { Votes: 1, Voting: true }));
+    }
+
+    // Such a message can arrive if two clusters share a secret and one of them has a wrong address in its settings.
+    [Fact]
+    public async Task A_node_ignores_the_membership_of_another_cluster()
+    {
+        await StartClusterAsync();
+        var foreign = new ConfigurationRecord(new Configuration([new Member("x", 1)], new Votes([1]), 256, 9));
+
+        NodeActor(1, "links").Tell(new Frame(new Codec(1, 256, 9).Encode(new ConfigurationNews(foreign), cluster: 4711)));
+
+        await AwaitStatusAsync(1, s => s.Counters["badFrames"] == 1);
+        await PutAsync(1, "key", "value");
+        await AwaitStatusAsync(1, s => s is { Epoch: 1, State: "voting" });
+    }
+
+    [Fact]
+    public async Task A_replacement_member_uses_relays_when_a_link_fails()
+    {
+        await StartClusterAsync(spares: 1);
+        await CrashAsync(3);
+        StartSpare(4, slot: 3);
+        await ChangeAsync(0, MemberOrder.Replace, member: 3, newNode: 4);
+        await AwaitStatusAsync(4, s => s.Members.All(m => m.Node == 3 || m is { Voting: true, Route: "direct" }));
+
+        await PartitionAsync([4], [0]);
+
+        await AwaitStatusAsync(4, s => s.Members[0].Route!.StartsWith("via", StringComparison.Ordinal));
+        await PutAsync(4, "key", "value");
+    }
+
+    // A removed node sets the exit code of the process, which is the test host here.
+    protected override void AfterAll() => Environment.ExitCode = 0;
+
+    private Task ChangeAsync(int atNode, MemberOrder command, int? member = null, int? newNode = null)
+    {
+        string AddressOf(int? node) => node is { } known ? Cluster.NameOf(known) : "";
+        var votes = command == MemberOrder.Add ? 1 : 0;
+        return Cluster.ChangeMembersAsync(atNode, new MemberRequest(command, AddressOf(member), AddressOf(newNode), votes));
+    }
+
+    private async Task<VotingState> NextStateAsync(int node) =>
+        (await Probe(node).FishForMessageAsync<VotingStateChanged>(_ => true, Timeout)).State;
+
+    private Task AwaitShutdownAfterRemovalAsync(int node) =>
+        EventuallyAsync(() =>
+            Assert.Equal(RemovedExitCode, CoordinatedShutdown.Get(Cluster.System(node)).ShutdownReason?.ExitCode)
+        );
+}

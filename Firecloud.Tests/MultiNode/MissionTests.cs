@@ -1,0 +1,145 @@
+using Firecloud.Protocol;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>
+/// The scenarios that Firecloud exists for, one test per requirement. The master has two votes, the three other nodes have one
+/// vote each, and a quorum is three votes. Every test runs with the transport's fast path on and off.
+/// </summary>
+public abstract class MissionTests(ITestOutputHelper output, string fastPath)
+    : MultiNodeTestKit(output, $"akka.remote.firecloud-udp.fast-path = {fastPath}\n{WithAkkaCluster}")
+{
+    private const int Master = 0;
+
+    [Fact]
+    public async Task The_three_non_master_nodes_serve_without_the_master()
+    {
+        await StartClusterAsync();
+        await PutAsync(Master, "before", "kept");
+
+        await CrashAsync(Master);
+
+        await ExpectServingAsync(1, 2, 3);
+        await ExpectValueAtLiveNodesAsync("before", "kept");
+    }
+
+    [Theory]
+    [InlineData(1)]
+    [InlineData(2)]
+    [InlineData(3)]
+    public async Task The_master_and_one_other_node_serve(int other)
+    {
+        await StartClusterAsync();
+        await PutAsync(3, "before", "kept");
+
+        await CrashAsync([.. LiveNodes.Except([Master, other])]);
+
+        await ExpectServingAsync(Master, other);
+        await ExpectValueAtLiveNodesAsync("before", "kept");
+    }
+
+    [Fact]
+    public async Task The_master_alone_acknowledges_no_write_even_before_it_detects_the_partition()
+    {
+        await StartClusterAsync(NoFailover);
+        await PutAsync(Master, "key", "with a quorum");
+
+        await PartitionAsync([Master], [1, 2, 3]);
+
+        var result = await SendAsync(Master, "key", Put("without a quorum"), timeoutMs: 500);
+        Assert.NotEqual(ResultKind.Done, result.Kind);
+    }
+
+    [Fact]
+    public async Task In_a_two_two_partition_the_masters_half_serves_and_the_other_half_refuses()
+    {
+        await StartClusterAsync();
+        await PutAsync(3, "before", "kept");
+
+        await PartitionAsync([Master, 1], [2, 3]);
+
+        await AwaitVotesAsync(3, Master, 1);
+        await ExpectRefusingAsync(votesReachable: 2, 2, 3);
+        await ExpectServingAsync(Master, 1);
+        await ExpectValueAsync(Master, "before", "kept");
+        await ExpectValueAsync(1, "before", "kept");
+        await PutAsync(1, "during", "kept");
+
+        await HealAsync([Master, 1], [2, 3]);
+
+        await AwaitHealthyAsync();
+        await ExpectServingAsync(Master, 1, 2, 3);
+        await ExpectValueAtLiveNodesAsync("during", "kept");
+        await ExpectValueAtLiveNodesAsync("refused", null);
+    }
+
+    [Fact]
+    public async Task In_a_horseshoe_all_nodes_serve_because_a_path_connects_them()
+    {
+        await StartClusterAsync();
+
+        // Only the links 0-1, 1-2 and 2-3 remain, so node 3 has direct access to only two votes.
+        await PartitionAsync([Master], [2, 3]);
+        await PartitionAsync([1], [3]);
+
+        await AwaitStatusAsync(3, s => s.Members[Master].Route == $"via {Cluster.NameOf(2)} and {Cluster.NameOf(1)}");
+        await AwaitHealthyAsync();
+        await ExpectServingAsync(Master, 1, 2, 3);
+    }
+
+    [Fact]
+    public async Task Any_single_node_may_fail()
+    {
+        await StartClusterAsync();
+        await PutAsync(3, "before", "kept");
+
+        foreach (var node in LiveNodes)
+        {
+            await CrashAsync(node);
+
+            await ExpectServingAsync(LiveNodes);
+            await ExpectValueAtLiveNodesAsync("before", "kept");
+
+            Start(node);
+            await AwaitHealthyAsync();
+        }
+    }
+
+    [Fact]
+    public async Task Data_survives_a_restart_of_all_nodes()
+    {
+        await StartClusterAsync(onDisk: true);
+        await PutKeysAsync(100, LiveNodes);
+
+        await CrashAsync(Master, 1, 2, 3);
+        Start(Master, 1, 2, 3);
+
+        await AwaitHealthyAsync();
+        await ExpectKeysAsync(100, LiveNodes);
+        await ExpectServingAsync(LiveNodes);
+    }
+
+    [Fact]
+    public async Task Many_concurrent_clients_observe_a_linearizable_history()
+    {
+        await StartClusterAsync();
+        var load = CreateLoad([.. Enumerable.Range(0, 16).Select(client => RemoteClient(client % 4))]);
+
+        // RunAsync records every operation and fails unless the history is linearizable.
+        var result = await load.RunAsync(() => load.BurstAsync(operations: 2000));
+
+        Assert.True(result is { Done: > 1900, Refused: 0 }, $"{result}");
+    }
+
+    private async Task ExpectValueAtLiveNodesAsync(string key, string? expected)
+    {
+        foreach (var node in LiveNodes)
+            await ExpectValueAsync(node, key, expected);
+    }
+}
+
+public sealed class MissionTestsWithFastPath(ITestOutputHelper output) : MissionTests(output, fastPath: "on");
+
+public sealed class MissionTestsWithoutFastPath(ITestOutputHelper output) : MissionTests(output, fastPath: "off");

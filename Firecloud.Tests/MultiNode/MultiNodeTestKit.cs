@@ -1,0 +1,316 @@
+using System.Diagnostics;
+using System.Text;
+using Akka.Actor;
+using Akka.Configuration;
+using Akka.TestKit;
+using Akka.TestKit.Xunit2;
+using Firecloud.Actors.Node;
+using Firecloud.Client;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Firecloud.Tests.Cluster;
+using Firecloud.Transport;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>
+/// The base class of multi-node scenarios. Each node has its own ActorSystem and one <see cref="TestProbe"/>, and the nodes
+/// communicate over the real UDP transport. A node's probe receives the node's events, sends requests and receives their results.
+/// </summary>
+/// <remarks>By default a cluster has four nodes. Node 0 is the master with two votes, and a quorum is three of five.</remarks>
+/// <param name="output">Receives the logs of all nodes.</param>
+/// <param name="commonSettings">HOCON that applies to all nodes and clients.</param>
+public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSettings = "")
+    : TestKit(TestKitConfig, output),
+        IAsyncLifetime,
+        INoImplicitSender
+{
+    /// <summary>The limit for every wait. It is generous because other tests may saturate the machine.</summary>
+    protected const int TimeoutMs = 60_000;
+
+    /// <summary>Settings under which nodes neither suspect a silent member nor fail over during a test.</summary>
+    protected const string NoFailover = """
+        akka.remote.firecloud-udp { suspect-after = 60 s, unreachable-after = 60 s }
+        firecloud { gateway.attempt-timeout = 60 s, gateway.quorum-grace = 10 s }
+        """;
+
+    /// <summary>Settings that make replicas compare their Merkle trees often, so that they converge quickly.</summary>
+    protected const string FastAntiEntropy = "firecloud.compare-interval = 50 ms";
+
+    private const string TestKitConfig = """
+        akka { loglevel = WARNING, test.startup-timeout = 60 s }
+        akka.scheduler.implementation = "Firecloud.Transport.Timing.SleepingScheduler, Firecloud.Transport"
+        """;
+
+    /// <summary>The setting that makes nodes join Akka.Cluster, as they do in production.</summary>
+    protected const string WithAkkaCluster = "firecloud.cluster = on";
+
+    // Akka.Cluster is advisory and expensive to start, so only the tests that ask for it use it.
+    private const string NodeConfig = """
+        akka { loglevel = INFO, loggers = [], stdout-loglevel = ERROR, test.startup-timeout = 60 s }
+        firecloud { cluster = off, storage.reserve = 12 MiB }
+        """;
+
+    private static readonly TimeSpan PollInterval = TimeSpan.FromMilliseconds(25);
+
+    private static readonly FirecloudClientOptions ClientOptions = new() { OperationTimeout = Timeout, QuorumGrace = Timeout };
+
+    private readonly Dictionary<int, TestProbe> _probes = [];
+    private ActorSystem? _clientSystem;
+    private TestCluster? _cluster;
+
+    /// <inheritdoc cref="TimeoutMs"/>
+    protected static TimeSpan Timeout => TimeSpan.FromMilliseconds(TimeoutMs);
+
+    /// <summary>The nodes that are running.</summary>
+    protected int[] LiveNodes => [.. Cluster.Up];
+
+    private protected TestCluster Cluster => _cluster ?? throw new InvalidOperationException("Call StartClusterAsync first.");
+
+    public Task InitializeAsync() => Task.CompletedTask;
+
+    public async Task DisposeAsync()
+    {
+        if (_clientSystem is not null)
+        {
+            await UdpTransport.Manage(_clientSystem, new Crash());
+            await _clientSystem.Terminate();
+        }
+        if (_cluster is not null)
+            await _cluster.DisposeAsync();
+    }
+
+    /// <summary>Starts a cluster and waits until all members vote. The parameters are those of the in-process harness.</summary>
+    protected async Task StartClusterAsync(string settings = "", bool onDisk = false, int spares = 0, int[]? votes = null)
+    {
+        _cluster = await TestCluster.StartAsync(votes, $"{NodeConfig}\n{commonSettings}\n{settings}", onDisk, spares: spares);
+        foreach (var node in LiveNodes)
+            AttachProbe(node);
+    }
+
+    /// <summary>Starts nodes that are down, with new probes.</summary>
+    protected void Start(params int[] nodes)
+    {
+        foreach (var node in nodes)
+        {
+            Cluster.StartNode(node);
+            AttachProbe(node);
+        }
+    }
+
+    /// <summary>Starts a spare node for a member slot, optionally with the data directory of another node.</summary>
+    protected void StartSpare(int node, int slot, int? dataDirectoryOf = null)
+    {
+        Cluster.StartSpare(node, slot, dataDirectoryOf);
+        AttachProbe(node);
+    }
+
+    /// <summary>Stops nodes without notice to their peers, as if their processes were killed.</summary>
+    protected Task CrashAsync(params int[] nodes) => Task.WhenAll(nodes.Select(Cluster.CrashAsync));
+
+    /// <summary>Drops all datagrams between two groups of nodes.</summary>
+    protected Task PartitionAsync(int[] left, int[] right) => Cluster.CutAsync(left, right);
+
+    /// <summary>Restores the links between two groups of nodes.</summary>
+    protected Task HealAsync(int[] left, int[] right) => Cluster.CutAsync(left, right, heal: true);
+
+    /// <summary>Returns the probe in a node's current ActorSystem.</summary>
+    protected TestProbe Probe(int node) => _probes[node];
+
+    /// <summary>Waits until an event describes a node's current or future state. Earlier events are discarded.</summary>
+    protected async Task<T> AwaitEventAsync<T>(int node, Predicate<T> isMatch)
+        where T : INodeEvent
+    {
+        var probe = Probe(node);
+        while (probe.HasMessages)
+            await probe.ReceiveOneAsync(Timeout);
+        Cluster.Node(node).Subscribe(probe);
+        return await probe.FishForMessageAsync(isMatch, Timeout, $"{typeof(T).Name} at node {node}");
+    }
+
+    /// <summary>Waits until a node is in the given state.</summary>
+    protected Task AwaitStateAsync(int node, VotingState state) =>
+        AwaitEventAsync<VotingStateChanged>(node, e => e.State == state);
+
+    /// <summary>Waits until each of the nodes reaches exactly the given number of votes.</summary>
+    protected async Task AwaitVotesAsync(int votes, params int[] nodes)
+    {
+        foreach (var node in nodes)
+            await AwaitEventAsync<QuorumChanged>(node, e => e.VotesReachable == votes);
+    }
+
+    /// <summary>Waits until every live node reaches all members and sees that they vote.</summary>
+    protected Task AwaitHealthyAsync() => AwaitVotesAsync(Cluster.Node(LiveNodes[0]).Configuration.Votes.Total, LiveNodes);
+
+    /// <summary>Waits for a condition that no event reports, such as a counter or a route.</summary>
+    protected async Task<NodeStatus> AwaitStatusAsync(int node, Func<NodeStatus, bool> condition)
+    {
+        NodeStatus status = null!;
+        await EventuallyAsync(async () =>
+        {
+            status = await Cluster.Node(node).StatusAsync(Timeout);
+            if (!condition(status))
+                Assert.Fail($"Node {node} did not reach the expected status: {Encoding.UTF8.GetString(status.ToLine())}");
+        });
+        return status;
+    }
+
+    /// <summary>Waits until the status of every live node has satisfied a condition.</summary>
+    protected async Task AwaitAllStatusesAsync(Func<NodeStatus, bool> condition)
+    {
+        foreach (var node in LiveNodes)
+            await AwaitStatusAsync(node, condition);
+    }
+
+    /// <summary>Repeats an assertion until it passes.</summary>
+    protected Task EventuallyAsync(Func<Task> assertion) => AwaitAssertAsync(assertion, Timeout, PollInterval);
+
+    /// <inheritdoc cref="EventuallyAsync(Func{Task})"/>
+    protected Task EventuallyAsync(Action assertion) => AwaitAssertAsync(assertion, Timeout, PollInterval);
+
+    /// <summary>Sends one request from a node's probe to the node and returns the result, whatever its kind.</summary>
+    protected async Task<OperationResult> SendAsync(int node, string key, Operation operation, int timeoutMs = TimeoutMs)
+    {
+        var probe = Probe(node);
+        NodeActor(node).Tell(new ProbeRequest(probe, new Key(key), operation, timeoutMs), probe);
+        return await probe.FishForMessageAsync<OperationResult>(_ => true, 2 * Timeout, $"the result for {key} at node {node}");
+    }
+
+    /// <summary>Sends a request and asserts that it is done.</summary>
+    protected Task<OperationResult> ExpectDoneAsync(int node, string key, Operation operation) =>
+        ExpectDoneAsync(() => SendAsync(node, key, operation));
+
+    /// <summary>Writes a value and asserts that the write is done.</summary>
+    protected Task PutAsync(int node, string key, string value) => ExpectDoneAsync(node, key, Put(value));
+
+    /// <summary>Reads a key and asserts that it has the expected value, where null means that the key does not exist.</summary>
+    protected async Task ExpectValueAsync(int node, string key, string? expected) =>
+        Assert.Equal(expected, TextOf(await ExpectDoneAsync(node, key, Operation.Get)));
+
+    /// <summary>Asserts that each of the nodes accepts a write and that all of them read it back.</summary>
+    protected async Task ExpectServingAsync(params int[] nodes)
+    {
+        foreach (var writer in nodes)
+        {
+            var (key, value) = ($"written-at-{writer}", Guid.NewGuid().ToString());
+            await PutAsync(writer, key, value);
+            foreach (var reader in nodes)
+                await ExpectValueAsync(reader, key, value);
+        }
+    }
+
+    /// <summary>Asserts that the nodes promptly refuse all kinds of operations on the key "refused" for lack of a quorum.</summary>
+    protected async Task ExpectRefusingAsync(int votesReachable, params int[] nodes)
+    {
+        await AwaitVotesAsync(votesReachable, nodes);
+        Operation[] operations = [Put("v"), Operation.Get, Operation.Increment(1), Operation.CompareAndSet((byte[]?)null, [1])];
+        foreach (var node in nodes)
+        {
+            foreach (var operation in operations)
+                await ExpectRefusalAsync(node, operation, votesReachable);
+        }
+    }
+
+    /// <summary>Writes the keys key-0, key-1 and so on concurrently, spread over the given nodes.</summary>
+    protected Task PutKeysAsync(int count, params int[] nodes) => RunOnKeysAsync(count, nodes, i => Put($"value {i}"));
+
+    /// <summary>Asserts that the given nodes return the values that <see cref="PutKeysAsync"/> wrote.</summary>
+    protected async Task ExpectKeysAsync(int count, params int[] nodes)
+    {
+        var results = await RunOnKeysAsync(count, nodes, _ => Operation.Get);
+        Assert.Equal(Enumerable.Range(0, count).Select(i => $"value {i}"), results.Select(TextOf));
+    }
+
+    /// <summary>Runs one operation on each of the keys key-0, key-1 and so on, and asserts that all are done.</summary>
+    protected async Task<OperationResult[]> RunOnKeysAsync(int count, int[] nodes, Func<int, Operation> operation)
+    {
+        var results = new OperationResult[count];
+        await Parallel.ForAsync(0, count, new ParallelOptions { MaxDegreeOfParallelism = 256 }, async (i, _) =>
+            results[i] = await ExpectDoneAsync(() => Cluster.RunAsync(nodes[i % nodes.Length], $"key-{i}", operation(i), TimeoutMs))
+        );
+        return results;
+    }
+
+    /// <summary>Creates a client that connects to the given nodes over UDP. A test's clients share an ActorSystem.</summary>
+    protected FirecloudClient RemoteClient(params int[] nodes)
+    {
+        _clientSystem ??= AkkaOverUdp.CreateSystem(
+            "firecloud-client",
+            ConfigurationFactory.ParseString(commonSettings).WithFallback(ClientSystem.ConfigOf(ClientOptions))
+        );
+        return FirecloudClient.For(_clientSystem, ClientOptions, [.. nodes.Select(Cluster.NameOf)]);
+    }
+
+    /// <summary>Creates a client inside a node's ActorSystem.</summary>
+    protected FirecloudClient LocalClient(int node) => FirecloudClient.For(Cluster.System(node), ClientOptions);
+
+    /// <summary>Returns a write of a UTF-8 value.</summary>
+    protected static Operation Put(string value) => Operation.Put(Encoding.UTF8.GetBytes(value));
+
+    /// <summary>Returns the value of a result as text, or null if there is no value.</summary>
+    protected static string? TextOf(OperationResult result) => result.Value is { } value ? Encoding.UTF8.GetString(value) : null;
+
+    /// <summary>Selects a node's top-level actor, or one of its children.</summary>
+    protected ActorSelection NodeActor(int node, string child = "") =>
+        Cluster.System(node).ActorSelection($"/user/{ActorNames.Node}/{child}".TrimEnd('/'));
+
+    /// <summary>Creates a load that runs slowly outside its bursts, so that its cost depends on operation counts.</summary>
+    private protected CheckedLoad CreateLoad(IReadOnlyList<FirecloudClient> clients, int keys = 40)
+    {
+        var seed = Random.Shared.Next();
+        Output.WriteLine($"seed {seed}");
+        return new CheckedLoad(clients, keys, seed) { ThinkTime = TimeSpan.FromMilliseconds(40) };
+    }
+
+    /// <summary>Creates a load of eight remote clients that connect to the given nodes.</summary>
+    private protected CheckedLoad CreateLoad(int[] nodes, int keys = 40) =>
+        CreateLoad([.. Enumerable.Range(0, 8).Select(_ => RemoteClient(nodes))], keys);
+
+    // On a busy machine a node may briefly consider healthy members unreachable and then correctly refuses requests. A refused
+    // request has had no effect, so it is safe to retry. Any other refusal and any unknown outcome fails the test.
+    private static async Task<OperationResult> ExpectDoneAsync(Func<Task<OperationResult>> send)
+    {
+        var clock = Stopwatch.StartNew();
+        var result = await send();
+        while (result is { Kind: ResultKind.Refused, Reason: RefusalReason.NoQuorum } && clock.Elapsed < Timeout)
+        {
+            await Task.Delay(PollInterval);
+            result = await send();
+        }
+        Assert.True(result.Kind == ResultKind.Done, $"{result.Kind}: {result.Message}");
+        return result;
+    }
+
+    // Every attempt must be refused. A busy machine can delay an attempt or briefly hide a member, so the request is repeated
+    // until one refusal arrives within a second and reports the expected votes.
+    private async Task ExpectRefusalAsync(int node, Operation operation, int votesReachable)
+    {
+        for (var total = Stopwatch.StartNew(); ; await Task.Delay(PollInterval))
+        {
+            var attempt = Stopwatch.StartNew();
+            var result = await SendAsync(node, "refused", operation);
+            Assert.Equal((ResultKind.Refused, RefusalReason.NoQuorum, 3), (result.Kind, result.Reason, result.VotesNeeded));
+            Assert.Contains($"{result.VotesReachable} of 3 votes", result.Message, StringComparison.Ordinal);
+            if (result.VotesReachable == votesReachable && attempt.ElapsedMilliseconds < 1000)
+                return;
+            Assert.True(total.Elapsed < Timeout, $"The last refusal took {attempt.ElapsedMilliseconds} ms: {result.Message}");
+        }
+    }
+
+    private void AttachProbe(int node)
+    {
+        var system = Cluster.System(node);
+        InitializeLogger(system, $"[node {node}] ");
+        _probes[node] = CreateTestProbe(system);
+        Cluster.Node(node).Subscribe(_probes[node]);
+    }
+
+    /// <summary>A request whose result is sent to a probe.</summary>
+    private sealed class ProbeRequest(IActorRef probe, Key key, Operation operation, int timeoutMs)
+        : PendingRequest(key, operation, timeoutMs)
+    {
+        public override void Complete(in OperationResult result) => probe.Tell(result, ActorRefs.NoSender);
+    }
+}

@@ -1,0 +1,100 @@
+using Firecloud.Actors.Node;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>The events that a node publishes on its EventStream.</summary>
+public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    [Fact]
+    public async Task A_late_subscriber_receives_the_current_state_and_then_only_changes()
+    {
+        // A single node has no peers to suspect, so the sequence of its events is exact.
+        await StartClusterAsync(votes: [1]);
+
+        var membership = await Probe(0).ExpectMsgAsync<MembershipChanged>(Timeout);
+        Assert.Equal(1u, membership.Epoch);
+        Assert.Equal(new Dictionary<string, int> { [Cluster.NameOf(0)] = 1 }, membership.Votes);
+        await Probe(0).ExpectMsgAsync(new VotingStateChanged(VotingState.Voting), Timeout);
+        await Probe(0).ExpectMsgAsync(new QuorumChanged(VotesReachable: 1, VotesNeeded: 1), Timeout);
+        Assert.Empty((await Probe(0).ExpectMsgAsync<ShardOwnershipChanged>(Timeout)).OwnedShards);
+
+        // The harness sends this write, so the probe receives nothing but events.
+        await EventuallyAsync(async () =>
+        {
+            await Cluster.PutAsync(0, "key", "value", TimeoutMs);
+            Assert.True(Probe(0).HasMessages);
+        });
+        Assert.Equal([ShardOf("key")], (await Probe(0).ExpectMsgAsync<ShardOwnershipChanged>(Timeout)).OwnedShards);
+    }
+
+    [Fact]
+    public async Task The_event_stream_reports_reachability_and_repeats_no_event()
+    {
+        await StartClusterAsync();
+        await AwaitStateAsync(1, VotingState.Voting);
+        Cluster.System(1).EventStream.Subscribe(TestActor, typeof(INodeEvent));
+        await AwaitEventAsync<MemberReachable>(1, e => e.Address == Cluster.NameOf(3));
+        var seen = new List<object>();
+
+        await CrashAsync(3);
+        await ReceiveUntilAsync(new MemberUnreachable(Cluster.NameOf(3)));
+        await ReceiveUntilAsync(new QuorumChanged(VotesReachable: 4, VotesNeeded: 3));
+        Start(3);
+        await ReceiveUntilAsync(new MemberReachable(Cluster.NameOf(3)));
+        await ReceiveUntilAsync(new QuorumChanged(VotesReachable: 5, VotesNeeded: 3));
+
+        var quorums = seen.OfType<QuorumChanged>().ToList();
+        Assert.All(quorums.Zip(quorums.Skip(1)), pair => Assert.NotEqual(pair.First, pair.Second));
+        Assert.DoesNotContain(seen, e => e is MembershipChanged or VotingStateChanged);
+
+        async Task ReceiveUntilAsync(INodeEvent expected)
+        {
+            do seen.Add(await ExpectMsgAsync<INodeEvent>(Timeout));
+            while (!expected.Equals(seen[^1]));
+        }
+    }
+
+    [Fact]
+    public async Task Ownership_events_follow_a_shard_from_an_isolated_owner_to_its_successor()
+    {
+        await StartClusterAsync();
+        var shard = ShardOf("key");
+        await AwaitOwnerAsync(0);
+
+        await PartitionAsync([0], [1, 2, 3]);
+
+        await AwaitEventAsync<ShardOwnershipChanged>(0, e => e.OwnedShards.Count == 0);
+        await AwaitOwnerAsync(Cluster.Node(1).Configuration.Preferred(shard, among: 0b1110));
+
+        // A node gives up its shards after a pause or a suspicion, so the write is repeated until the node reports the shard.
+        Task AwaitOwnerAsync(int node) =>
+            EventuallyAsync(async () =>
+            {
+                await PutAsync(node, "key", "value");
+                Assert.Contains(shard, (await AwaitEventAsync<ShardOwnershipChanged>(node, _ => true)).OwnedShards);
+            });
+    }
+
+    [Fact]
+    public async Task Every_node_publishes_the_new_votes_after_a_membership_change()
+    {
+        await StartClusterAsync();
+
+        await Cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, Cluster.NameOf(2), ""));
+
+        foreach (var node in LiveNodes)
+        {
+            await Probe(node)
+                .FishForMessageAsync<MembershipChanged>(
+                    e => e.Epoch > 1 && LiveNodes.Select(n => e.Votes[Cluster.NameOf(n)]).SequenceEqual([1, 1, 2, 1]),
+                    Timeout
+                );
+        }
+    }
+
+    private int ShardOf(string key) => new Key(key).Shard(Cluster.Node(0).Configuration.Shards);
+}

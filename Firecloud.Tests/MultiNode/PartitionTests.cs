@@ -1,0 +1,108 @@
+using System.Diagnostics;
+using System.Globalization;
+using Akka.Remote;
+using Firecloud.Protocol;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>Service during and after network partitions (protocol.md sections 1 and 2).</summary>
+public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    [Fact]
+    public async Task Every_node_serves_without_relays_when_the_link_between_the_master_and_one_node_is_down()
+    {
+        // The attempt timeout is as long as the request timeout, so a request that waits for the failed link fails the test.
+        await StartClusterAsync(
+            """
+            akka.remote.firecloud-udp { relay-rate = 0 B, unreachable-after = 2 s }
+            firecloud.gateway.attempt-timeout = 60 s
+            """
+        );
+        for (var i = 0; i < 8; i++)
+            await PutAsync(i % 4, $"k{i}", "old");
+
+        await PartitionAsync([0], [3]);
+        await AwaitVotesAsync(4, 0);
+        await AwaitVotesAsync(3, 3);
+
+        for (var i = 0; i < 8; i++)
+        {
+            await PutAsync(i % 4, $"k{i}", $"v{i}");
+            foreach (var reader in LiveNodes)
+                await ExpectValueAsync(reader, $"k{i}", $"v{i}");
+        }
+        // Each increment counts exactly once, whichever side of the failed link receives it.
+        for (var i = 1; i <= 12; i++)
+            Assert.Equal(i, (await ExpectDoneAsync(i % 4, "counter", Operation.Increment(1))).Number);
+    }
+
+    [Fact]
+    public async Task The_result_of_a_write_that_is_in_flight_when_the_quorum_is_lost_matches_its_effect()
+    {
+        await StartClusterAsync();
+        for (var i = 0; i < 3; i++)
+        {
+            var put = SendAsync(0, $"k{i}", Put("v"), timeoutMs: 1500);
+            await PartitionAsync([0], [1, 2, 3]);
+            var result = await put;
+            await HealAsync([0], [1, 2, 3]);
+            await AwaitHealthyAsync();
+
+            var stored = await ExpectDoneAsync(2, $"k{i}", Operation.Get);
+            if (result.Kind != ResultKind.Unknown)
+                Assert.Equal(result.Kind == ResultKind.Done ? "v" : null, TextOf(stored));
+        }
+    }
+
+    [Fact]
+    public Task A_two_two_partition_heals_without_a_quarantine_or_a_restart() => SplitAndHealAsync(rounds => rounds < 10);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task A_long_two_two_partition_heals_without_a_quarantine_or_a_restart()
+    {
+        var seconds = int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_SPLIT_SECONDS") ?? "30", CultureInfo.InvariantCulture);
+        var clock = new Stopwatch();
+        return SplitAndHealAsync(_ =>
+        {
+            clock.Start();
+            return clock.Elapsed.TotalSeconds < seconds;
+        });
+    }
+
+    private async Task SplitAndHealAsync(Func<int, bool> continueAfterRounds)
+    {
+        await StartClusterAsync(WithAkkaCluster);
+        foreach (var node in LiveNodes)
+        {
+            Cluster.System(node).EventStream.Subscribe(TestActor, typeof(QuarantinedEvent));
+            Cluster.System(node).EventStream.Subscribe(TestActor, typeof(ThisActorSystemQuarantinedEvent));
+        }
+        var uids = SystemUids();
+
+        await PartitionAsync([0, 1], [2, 3]);
+        for (var round = 0; continueAfterRounds(round); round++)
+        {
+            await ExpectRefusingAsync(votesReachable: 2, 2, 3);
+            await PutAsync(0, $"k0-{round}", "v");
+            await PutAsync(1, $"k1-{round}", "v");
+            await ExpectNoMsgAsync(TimeSpan.FromMilliseconds(50));
+        }
+
+        await HealAsync([0, 1], [2, 3]);
+        var healing = Stopwatch.StartNew();
+        await PutAsync(2, "after-2", "v");
+        await PutAsync(3, "after-3", "v");
+        Output.WriteLine($"All nodes served again {healing.ElapsedMilliseconds} ms after the partition healed.");
+        Assert.InRange(healing.Elapsed.TotalSeconds, 0, 20);
+        await AwaitHealthyAsync();
+        foreach (var node in LiveNodes)
+            await ExpectValueAsync(node, "k0-0", "v");
+        Assert.False(HasMessages, "A node was quarantined.");
+        Assert.Equal(uids, SystemUids());
+    }
+
+    private long[] SystemUids() => [.. LiveNodes.Select(node => (long)AddressUidExtension.Uid(Cluster.System(node)))];
+}

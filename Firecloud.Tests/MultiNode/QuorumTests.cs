@@ -1,0 +1,28 @@
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>Service with all nodes and without a quorum. <see cref="MissionTests"/> covers the smaller quorums.</summary>
+public sealed class QuorumTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    [Fact]
+    public async Task Every_node_reads_a_value_that_any_node_wrote()
+    {
+        await StartClusterAsync();
+        await ExpectServingAsync(0, 1, 2, 3);
+    }
+
+    [Theory]
+    [InlineData(0, 1)]
+    [InlineData(0, 2)]
+    [InlineData(0, 3)]
+    [InlineData(0, 1, 2)]
+    [InlineData(1, 2, 3)]
+    public async Task Every_live_node_refuses_promptly_when_these_nodes_are_down(params int[] down)
+    {
+        await StartClusterAsync();
+        await CrashAsync(down);
+        await ExpectRefusingAsync(votesReachable: LiveNodes.Sum(node => node == 0 ? 2 : 1), LiveNodes);
+    }
+}

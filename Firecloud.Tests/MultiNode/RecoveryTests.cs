@@ -1,0 +1,100 @@
+using Firecloud.Actors.Node;
+using Firecloud.Protocol;
+using Firecloud.Protocol.Wire;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>Recovery of nodes that have lost their state (protocol.md section 7).</summary>
+public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    [Fact]
+    public async Task No_write_is_lost_when_each_node_in_turn_loses_its_state_and_recovers()
+    {
+        const int Keys = 500;
+        await StartClusterAsync();
+        await PutKeysAsync(Keys, LiveNodes);
+
+        foreach (var node in LiveNodes)
+        {
+            Assert.Equal(node + 1, (await ExpectDoneAsync(node, "counter", Operation.Increment(1))).Number);
+            await CrashAsync(node);
+            await PutAsync((node + 1) % 4, $"during-{node}", "x");
+            Start(node);
+            await AwaitHealthyAsync();
+            Assert.InRange(Cluster.Node(node).Counters.Keys, Keys, long.MaxValue);
+        }
+
+        await ExpectKeysAsync(Keys, LiveNodes);
+        foreach (var node in LiveNodes)
+            await ExpectValueAsync(node, $"during-{node}", "x");
+        await ExpectValueAsync(1, "counter", "4");
+    }
+
+    [Fact]
+    public async Task Recovery_without_a_quorum_of_intact_stores_waits_until_an_operator_forces_it()
+    {
+        await StartClusterAsync();
+        await PutAsync(2, "key", "value");
+        await AwaitAllStatusesAsync(s => s.Counters["keys"] == 1);
+
+        await CrashAsync(0, 1);
+        Start(0, 1);
+
+        foreach (var node in (int[])[0, 1])
+        {
+            await AwaitStateAsync(node, VotingState.Recovering);
+            await AwaitStatusAsync(node, s => s.Why!.Contains("needs the memory", StringComparison.Ordinal));
+        }
+        await ExpectRefusingAsync(votesReachable: 2, 2);
+
+        await AwaitVotesAsync(2, 0);
+        await Cluster.Node(0).ForceRecoveryAsync(Timeout);
+
+        await AwaitHealthyAsync();
+        await ExpectValueAsync(0, "key", "value"); // Nodes 2 and 3 had the value, so the forced recovery lost nothing.
+    }
+
+    [Fact]
+    public async Task Writes_that_a_forced_recovery_abandoned_do_not_overwrite_later_writes()
+    {
+        await StartClusterAsync(FastAntiEntropy, onDisk: true);
+        await PutAsync(0, "key", "first");
+        await AwaitStatusAsync(0, s => s.Counters["keys"] == 1);
+
+        // Nodes 1 to 3 write without the master. Each restart of node 1 raises the ballot of these writes.
+        await PartitionAsync([0], [1, 2, 3]);
+        for (var i = 0; i < 4; i++)
+        {
+            if (i > 0)
+            {
+                Start(1);
+                await PartitionAsync([0], [1]);
+            }
+            await AwaitVotesAsync(3, 1);
+            await EventuallyAsync(() => PutAsync(1, "key", $"abandoned {i}"));
+            await CrashAsync(1);
+        }
+        await CrashAsync(2, 3);
+
+        // An operator forces the master and an empty node 1 to continue without those writes.
+        foreach (var node in (int[])[1, 2, 3])
+            await Cluster.FaultAsync(0, node, null);
+        Cluster.Wipe(1);
+        Start(1);
+        await AwaitStateAsync(1, VotingState.Recovering);
+        await AwaitVotesAsync(2, 1);
+        await Cluster.Node(1).ForceRecoveryAsync(Timeout);
+        await AwaitVotesAsync(3, 0);
+        await ExpectValueAsync(0, "key", "first");
+        await PutAsync(0, "key", "later");
+
+        Start(2, 3);
+        await AwaitHealthyAsync();
+        await AwaitAllStatusesAsync(s => s.Members.All(m => m is { Voting: true, DifferingShards: 0 }));
+        foreach (var node in LiveNodes)
+            await ExpectValueAsync(node, "key", "later");
+        await Cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, Cluster.NameOf(2), ""));
+    }
+}

@@ -1,0 +1,67 @@
+using System.Diagnostics;
+using Firecloud.Protocol;
+using Firecloud.Transport;
+using Xunit;
+using Xunit.Abstractions;
+
+namespace Firecloud.Tests.MultiNode;
+
+/// <summary>Link failures that leave a path between all nodes, so that relays hide them from clients.</summary>
+public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(output)
+{
+    private const int MinRoundsPerPhase = 10;
+
+    // Requests are not retried in this class. The quorum grace period covers a false suspicion on a busy machine instead.
+    private const string Settings = """
+        akka.remote.firecloud-udp.hold-down = 100 ms
+        firecloud.gateway.quorum-grace = 10 s
+        """;
+
+    private readonly Random _random = new(1);
+    private long _maxLatencyMs;
+
+    // Each pair of digits is a failed link from the first node to the second. Node 0 is the master.
+    [Theory]
+    [InlineData("chain with the master at one end", "02 20 03 30 13 31")]
+    [InlineData("chain with the master inside", "12 21 13 31 03 30")]
+    [InlineData("star around node 1", "02 20 03 30 23 32")]
+    [InlineData("one-way failures from the master", "01 02")]
+    public async Task Every_node_serves_without_errors_while_a_path_remains(string topology, string failedLinks)
+    {
+        await StartClusterAsync(Settings);
+        (int From, int To)[] links = [.. failedLinks.Split(' ').Select(link => (link[0] - '0', link[1] - '0'))];
+
+        await ServeDuringAsync(Task.CompletedTask);
+        await ServeDuringAsync(SetLinksAsync(links, new LinkFault { DropIn = 1 }, expectedRoute: "via 127.0.0.1:"));
+        await ServeDuringAsync(SetLinksAsync(links, fault: null, expectedRoute: "direct"));
+
+        Output.WriteLine($"{topology}: the slowest request took {_maxLatencyMs} ms");
+    }
+
+    private async Task SetLinksAsync((int From, int To)[] links, LinkFault? fault, string expectedRoute)
+    {
+        foreach (var (from, to) in links)
+            await Cluster.FaultAsync(to, from, fault);
+        foreach (var (from, to) in links)
+            await AwaitStatusAsync(from, s => s.Members[to].Route!.StartsWith(expectedRoute, StringComparison.Ordinal));
+        await AwaitHealthyAsync();
+    }
+
+    // Sends one request per node and round until the change is complete, and then for some more rounds. The requests bypass the
+    // probes, because the change waits for events on them at the same time.
+    private async Task ServeDuringAsync(Task change)
+    {
+        for (var roundsAfter = 0; roundsAfter < MinRoundsPerPhase; roundsAfter += change.IsCompleted ? 1 : 0)
+        {
+            var clock = Stopwatch.StartNew();
+            var results = await Task.WhenAll(LiveNodes.Select(SendRandomRequestAsync));
+            _maxLatencyMs = Math.Max(_maxLatencyMs, clock.ElapsedMilliseconds);
+            Assert.All(results, result => Assert.True(result.Kind == ResultKind.Done, $"{result.Kind}: {result.Message}"));
+            await Task.WhenAny(change, Task.Delay(10));
+        }
+        await change;
+    }
+
+    private Task<OperationResult> SendRandomRequestAsync(int node) =>
+        Cluster.RunAsync(node, $"k{_random.Next(30)}", _random.Next(2) == 0 ? Put("v") : Operation.Get, TimeoutMs);
+}
