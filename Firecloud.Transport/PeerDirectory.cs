@@ -27,11 +27,23 @@ internal sealed class PeerDirectory
     private static readonly ConditionalWeakTable<ActorSystem, PeerDirectory> All = [];
 
     private readonly ConcurrentDictionary<Address, PeerIdentity> _peers = new();
+    private readonly ConcurrentDictionary<Address, bool> _reachable = new();
 
     /// <summary>That of a system; empty where no transport of ours runs.</summary>
     public static PeerDirectory Of(ActorSystem system) => All.GetValue(system, _ => new PeerDirectory());
 
     public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
+
+    /// <summary>Returns the state that the last <see cref="PeerReachable"/> or <see cref="PeerUnreachable"/> reported.</summary>
+    public bool IsReachable(Address address) => _reachable.ContainsKey(address);
+
+    public void SetReachable(Address address, bool isReachable)
+    {
+        if (isReachable)
+            _reachable[address] = true;
+        else
+            _reachable.TryRemove(address, out _);
+    }
 
     public void Add(PeerIdentity peer) => _peers[peer.Address] = peer;
 

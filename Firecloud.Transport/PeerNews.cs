@@ -29,6 +29,7 @@ internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSetti
     {
         if (_isOver)
             return;
+        PeerDirectory.Of(system).SetReachable(change.Peer, true);
         log.Info("F104 UDP to {0} works", change.Peer);
         system.EventStream.Publish(change);
     }
@@ -37,6 +38,7 @@ internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSetti
     {
         if (_isOver)
             return;
+        PeerDirectory.Of(system).SetReachable(change.Peer, false);
         const string Words = "F106 UDP to {0} is dead: no round trip for {1:0} ms";
         var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
         // Clients come and go: each command of the command line is one.

@@ -46,10 +46,10 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
 
     protected override void PreStart()
     {
-        NameMembers();
         Context.System.EventStream.Subscribe(Self, typeof(PeerReachable));
         Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
         Context.System.EventStream.Subscribe(Self, typeof(PeerSuspected));
+        NameMembers();
         Timers.StartPeriodicTimer(Tick.Instance, Tick.Instance, TimeSpan.Zero, TimeSpan.FromMilliseconds(_node.Settings.HelloMs));
     }
 
@@ -111,8 +111,16 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
     {
         _byAddress.Clear();
         for (var i = 0; i < _node.Peers.Count; i++)
-            if (_node.Peers[i] != Peer.Nobody)
-                _byAddress[_node.Peers[i].Links.Path.Address] = i;
+        {
+            if (_node.Peers[i] == Peer.Nobody)
+                continue;
+            var address = _node.Peers[i].Links.Path.Address;
+            _byAddress[address] = i;
+            // The transport reports a session only once. A new view must learn of existing sessions, or it would never renew
+            // one whose member does not respond.
+            if (PeerDirectory.Of(Context.System).IsReachable(address))
+                _view.SetPassing(i, true);
+        }
     }
 
     // Who answered as a member of the epoch before has to answer again: it may not have adopted this one yet.

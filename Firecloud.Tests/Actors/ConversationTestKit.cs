@@ -91,7 +91,7 @@ public abstract class ConversationTestKit : TestKit
                 .Range(0, MemberCount)
                 .Select(i => new Peer(Replicas[i].Ref, Coordinators[i].Ref, Links[i].Ref, Scans[i].Ref, ActorRefs.Nobody)),
         ];
-        _node.SetPeers(_ => peers, _ => int.MaxValue);
+        _node.SetPeers(_ => peers);
         _actor = ActorOfAsTestActorRef<TActor>(props(_node), Parent.Ref);
         SetReachable(0, 1, 2, 3);
     }
