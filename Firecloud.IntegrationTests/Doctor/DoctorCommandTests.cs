@@ -1,12 +1,11 @@
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.IntegrationTests.Lab;
-using Firecloud.IntegrationTests.Processes;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Doctor;
 
-public sealed class DoctorCommandTests(SharedCluster shared) : IClassFixture<SharedCluster>
+public sealed class DoctorCommandTests
 {
     [Fact]
     public async Task A_port_in_use_and_a_folder_that_can_t_be_written_are_found_before_the_start()
@@ -89,7 +88,8 @@ public sealed class DoctorCommandTests(SharedCluster shared) : IClassFixture<Sha
     [Fact]
     public async Task A_node_that_is_down_is_found_and_the_others_are_well()
     {
-        var found = await shared.Cluster.RunAsync("doctor", "--node", shared.Cluster.Addresses[1], "--node", "127.0.0.1:1");
+        await using var cluster = await TestCluster.StartAsync();
+        var found = await Command.RunAsync(Command.Host("doctor", "--node", cluster.NameOf(1), "--node", "127.0.0.1:1"));
         Assert.Equal(
             (1, "127.0.0.1:1  It does not answer.\n  Start it; look at the last lines of its log.\n"),
             (found.ExitCode, found.Output)

@@ -5,15 +5,15 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>What a command prints and returns is what happened, whatever the bytes and wherever they go.</summary>
-public sealed class AnswerTests(SharedCluster shared) : IClassFixture<SharedCluster>
+public sealed class AnswerTests(InProcessNode node) : IClassFixture<InProcessNode>
 {
     [Fact]
     public async Task An_answer_that_can_t_be_written_has_a_code_of_its_own()
     {
-        Assert.True((await shared.Cluster.Client.PutAsync("there", new string('x', 200_000))).IsDone);
+        Assert.True((await node.Client.PutAsync("there", new string('x', 200_000))).IsDone);
         await AssertNotPrintedAsync("get there > /dev/full");
         await AssertNotPrintedAsync("incr counted > /dev/full");
-        Assert.Equal("1", (await shared.Cluster.Client.GetAsync("counted")).Result!.Text);
+        Assert.Equal("1", (await node.Client.GetAsync("counted")).Result!.Text);
         await AssertNotPrintedAsync("export - | head -c 1000 > /dev/null; exit ${PIPESTATUS[0]}");
         // The code of a refusal says enough.
         var refused = await ShellAsync("get there --node 127.0.0.1:1 --timeout 100 --json > /dev/full");
@@ -28,18 +28,18 @@ public sealed class AnswerTests(SharedCluster shared) : IClassFixture<SharedClus
         Assert.True(done.ExitCode == 0, $"{done}");
         Assert.Contains(
             "\"valueBase64\":\"/wAK/g==\"",
-            (await shared.Cluster.RunAsync("get", "binary", "--json")).Output,
+            (await node.RunAsync("get", "binary", "--json")).Output,
             StringComparison.Ordinal
         );
-        Assert.Equal("done\n", (await shared.Cluster.RunAsync("put", "/w==", "value", "--key-base64")).Output);
-        Assert.Equal("value", (await shared.Cluster.Client.GetAsync(new byte[] { 0xFF })).Result!.Text);
+        Assert.Equal("done\n", (await node.RunAsync("put", "/w==", "value", "--key-base64")).Output);
+        Assert.Equal("value", (await node.Client.GetAsync(new byte[] { 0xFF })).Result!.Text);
         var lost = await ShellAsync("put broken $'\\xff'");
         Assert.True(
             lost.ExitCode == 2
                 && lost.Errors.Contains("is not UTF-8 text. Give a value's bytes with --stdin", StringComparison.Ordinal),
             $"{lost}"
         );
-        Assert.Null((await shared.Cluster.Client.GetAsync("broken")).Result);
+        Assert.Null((await node.Client.GetAsync("broken")).Result);
     }
 
     [Theory]
@@ -49,31 +49,31 @@ public sealed class AnswerTests(SharedCluster shared) : IClassFixture<SharedClus
     [InlineData("")]
     public async Task A_value_is_never_taken_for_something_else(string value, params string[] before)
     {
-        var put = await shared.Cluster.RunAsync(["put", .. before, "as it is", value]);
+        var put = await node.RunAsync(["put", .. before, "as it is", value]);
         Assert.True(put.ExitCode == 0, $"{put}");
-        Assert.Equal(value, (await shared.Cluster.Client.GetAsync("as it is")).Result!.Text);
+        Assert.Equal(value, (await node.Client.GetAsync("as it is")).Result!.Text);
     }
 
     [Fact]
     public async Task Keys_are_listed_and_their_time_is_told()
     {
-        var client = shared.Cluster.Client;
+        var client = node.Client;
         await client.PutAsync("list 1", "one", Expiry.After(TimeSpan.FromHours(1)));
         await client.PutAsync("list 2", "two");
-        Assert.Equal(["list 1\tone", "list 2\ttwo"], Lines(await shared.Cluster.RunAsync("scan", "list", "--values")));
-        Assert.Equal(["list 1", "list 2"], Lines(await shared.Cluster.RunAsync("scan", "list")));
-        Assert.Matches("^3[45]\\d\\d(\\.\\d+)?\n$", (await shared.Cluster.RunAsync("ttl", "list 1")).Output);
-        Assert.Equal("never\n", (await shared.Cluster.RunAsync("ttl", "list 2")).Output);
-        Assert.Equal(1, (await shared.Cluster.RunAsync("ttl", "list 3")).ExitCode);
+        Assert.Equal(["list 1\tone", "list 2\ttwo"], Lines(await node.RunAsync("scan", "list", "--values")));
+        Assert.Equal(["list 1", "list 2"], Lines(await node.RunAsync("scan", "list")));
+        Assert.Matches("^3[45]\\d\\d(\\.\\d+)?\n$", (await node.RunAsync("ttl", "list 1")).Output);
+        Assert.Equal("never\n", (await node.RunAsync("ttl", "list 2")).Output);
+        Assert.Equal(1, (await node.RunAsync("ttl", "list 3")).ExitCode);
     }
 
     [Fact]
     public async Task A_load_test_tells_how_fast_the_cluster_is()
     {
-        var ran = await shared.Cluster.RunAsync("load", "--seconds", "1", "--callers", "4");
+        var ran = await node.RunAsync("load", "--seconds", "1", "--callers", "4");
         Assert.True(ran.ExitCode == 0, $"{ran}");
         Assert.Matches(@"^put  [\d,]+ per second  half within [\d.]+ ms, 99 % within .*\nget  [\d,]+ per second", ran.Output);
-        var wrong = await shared.Cluster.RunAsync("load", "--seconds", "0");
+        var wrong = await node.RunAsync("load", "--seconds", "0");
         Assert.Equal(
             (2, "--seconds 0: 1 to 3600 are allowed."),
             (wrong.ExitCode, wrong.Errors.Split('\n')[0].Replace("firecloud: ", ""))
@@ -95,7 +95,7 @@ public sealed class AnswerTests(SharedCluster shared) : IClassFixture<SharedClus
         var info = Command.Program("bash", "-c", $"dotnet $HOST {command}");
         info.StandardOutputEncoding = Encoding.UTF8;
         info.Environment["HOST"] = Command.HostDll;
-        info.Environment["FIRECLOUD_NODES"] = string.Join(' ', shared.Cluster.Addresses);
+        info.Environment["FIRECLOUD_NODES"] = node.Address;
         return Command.RunAsync(info);
     }
 }

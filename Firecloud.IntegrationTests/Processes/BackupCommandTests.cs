@@ -3,8 +3,8 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>backup, restore, export, import: processes against a cluster of processes.</summary>
-public sealed class BackupCommandTests(SharedCluster shared) : IClassFixture<SharedCluster>, IDisposable
+/// <summary>Runs the backup, restore, export and import commands as processes.</summary>
+public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InProcessNode>, IDisposable
 {
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
 
@@ -14,34 +14,35 @@ public sealed class BackupCommandTests(SharedCluster shared) : IClassFixture<Sha
     public async Task Everything_is_saved_restored_exported_and_imported()
     {
         for (var i = 0; i < 50; i++)
-            Assert.True((await shared.Cluster.Client.PutAsync($"key {i}", $"välue {i}")).IsDone);
+            Assert.True((await node.Client.PutAsync($"key {i}", $"välue {i}")).IsDone);
         var saved = await RunAsync(0, "backup", _folder, "--json");
         var summary = JsonNode.Parse(saved.Output)!;
         Assert.Equal(("done", 50), ((string?)summary["status"], (int)summary["keys"]!));
         var file = (string)summary["file"]!;
         Assert.Equal(file, Assert.Single(Directory.GetFiles(_folder)));
-        Assert.Equal((await shared.Cluster.StatusAsync(0)).Cluster, ((string)summary["cluster"]!).TrimStart('0'));
+        var status = await node.Client.StatusAsync(node.Address, TimeSpan.FromSeconds(30));
+        Assert.Equal(status.Cluster, ((string)summary["cluster"]!).TrimStart('0'));
 
         var full = await RunAsync(3, "restore", file);
         Assert.Contains("The cluster holds keys; nothing was written.", full.Errors, StringComparison.Ordinal);
         for (var i = 0; i < 50; i++)
-            Assert.True((await shared.Cluster.Client.DeleteAsync($"key {i}")).IsDone);
+            Assert.True((await node.Client.DeleteAsync($"key {i}")).IsDone);
         Assert.Contains("50 keys", (await RunAsync(0, "restore", file)).Output, StringComparison.Ordinal);
-        Assert.Equal("välue 7", (await shared.Cluster.Client.GetAsync("key 7")).Result!.Text);
+        Assert.Equal("välue 7", (await node.Client.GetAsync("key 7")).Result!.Text);
         await RunAsync(0, "restore", file, "--force");
 
         var lines = await RunAsync(0, "export", "-");
         Assert.Equal(50, lines.Output.Split('\n', StringSplitOptions.RemoveEmptyEntries).Length);
-        var version = (await shared.Cluster.Client.GetAsync("key 7")).Result!.Version;
+        var version = (await node.Client.GetAsync("key 7")).Result!.Version;
         Assert.Contains(
             $$"""{"key":"key 7","value":"välue 7","version":"{{version}}"}""",
             lines.Output,
             StringComparison.Ordinal
         );
-        Assert.True((await shared.Cluster.Client.DeleteAsync("key 7")).IsDone);
+        Assert.True((await node.Client.DeleteAsync("key 7")).IsDone);
         var imported = await RunAsync(0, lines.Output, ["import", "-"]);
         Assert.Contains("50 lines imported", imported.Output, StringComparison.Ordinal);
-        Assert.Equal("välue 7", (await shared.Cluster.Client.GetAsync("key 7")).Result!.Text);
+        Assert.Equal("välue 7", (await node.Client.GetAsync("key 7")).Result!.Text);
         var named = Path.Combine(_folder, "lines");
         await RunAsync(0, "export", named);
         Assert.All([file, named], f => Assert.Equal(FileModes.OwnFile, FileModes.Of(f)));
@@ -52,7 +53,7 @@ public sealed class BackupCommandTests(SharedCluster shared) : IClassFixture<Sha
     [Fact]
     public async Task What_can_t_be_used_ends_with_a_sentence_and_nothing_is_written()
     {
-        var client = shared.Cluster.Client;
+        var client = node.Client;
         Assert.True((await client.PutAsync("stays", "as it is")).IsDone);
         var file = Path.Combine(_folder, "b");
         await RunAsync(0, "backup", file);
@@ -96,7 +97,7 @@ public sealed class BackupCommandTests(SharedCluster shared) : IClassFixture<Sha
     private async Task<Finished> RunAsync(int exitCode, string input, string[] arguments)
     {
         var info = Command.Host(arguments);
-        info.Environment["FIRECLOUD_NODES"] = string.Join(' ', shared.Cluster.Addresses);
+        info.Environment["FIRECLOUD_NODES"] = node.Address;
         var finished = await Command.RunAsync(info, input);
         Assert.True(finished.ExitCode == exitCode, $"{string.Join(' ', arguments)}: {finished}");
         return finished;

@@ -4,44 +4,54 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>What is answered done has happened once, whoever dies.</summary>
-public sealed class CountingTests
+[Collection(nameof(SharedDiskCluster))]
+public sealed class CountingTests(SharedDiskCluster shared)
 {
     private const int Clients = 16;
 
-    // 100,000 take more than a minute: FIRECLOUD_INCREMENTS=100000 scripts/test.sh.
-    private static readonly int Increments = int.Parse(
-        Environment.GetEnvironmentVariable("FIRECLOUD_INCREMENTS") ?? "8000",
-        System.Globalization.CultureInfo.InvariantCulture
-    );
-    private static readonly TimeSpan Deadline = TimeSpan.FromSeconds(1);
+    // The long timeout keeps a busy machine from causing refusals. The soak run checks that failover takes less than a second.
+    [Fact]
+    public Task Increments_are_applied_once_when_an_owner_is_killed() =>
+        RunAsync(increments: 1000, kills: 1, TimeSpan.FromSeconds(15));
 
     [Fact]
-    public async Task Sixteen_clients_count_while_one_owner_after_the_other_is_killed()
+    [Trait("Category", "Soak")]
+    public Task Sixteen_clients_count_while_one_owner_after_the_other_is_killed()
     {
-        await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
-        var (left, done, refused, unknown) = (Increments, 0, 0, 0);
-        var clients = await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => FirecloudClient.ConnectAsync(cluster.Addresses)));
-        var counting = Task.WhenAll(
-            Enumerable.Range(0, Clients).Select(i => Task.Run(() => CountAsync(clients[i / 4], $"counter {i % 4}")))
+        var increments = Environment.GetEnvironmentVariable("FIRECLOUD_INCREMENTS") ?? "8000";
+        return RunAsync(
+            int.Parse(increments, System.Globalization.CultureInfo.InvariantCulture),
+            kills: 4,
+            TimeSpan.FromSeconds(1)
         );
-        for (var node = 0; !counting.IsCompleted; node = (node + 1) % 4)
+    }
+
+    private async Task RunAsync(int increments, int kills, TimeSpan timeout)
+    {
+        var cluster = await shared.HealthyAsync();
+        var prefix = shared.NewKeyPrefix();
+        var (left, done, refused, unknown) = (0, 0, 0, 0);
+        var clients = await Task.WhenAll(Enumerable.Range(0, 4).Select(_ => FirecloudClient.ConnectAsync(cluster.Addresses)));
+        for (var kill = 0; kill < kills; kill++)
         {
-            await Task.WhenAny(counting, Task.Delay(1500));
-            if (counting.IsCompleted)
-                break;
-            await cluster.Node(node).KillAsync();
-            await Task.Delay(500);
-            cluster.Start(node);
-            for (var each = 0; each < 4; each++)
-                await cluster.UntilAsync(each, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+            // The node is killed after a quarter of the round's increments and is restarted after half of them.
+            var perRound = increments / kills;
+            left = perRound;
+            var counting = Task.WhenAll(
+                Enumerable.Range(0, Clients).Select(i => Task.Run(() => CountAsync(clients[i / 4], $"{prefix}counter {i % 4}")))
+            );
+            await Poll.UntilAsync(() => Volatile.Read(ref left) < perRound * 3 / 4, "The increments make no progress.");
+            await cluster.Node(kill % 4).KillAsync();
+            await Poll.UntilAsync(() => Volatile.Read(ref left) < perRound / 2, "The increments stopped after the kill.");
+            await shared.HealthyAsync();
+            await counting;
         }
-        await counting;
         foreach (var client in clients)
             await client.DisposeAsync();
         var counted = 0L;
         for (var i = 0; i < 4; i++)
             counted += long.Parse(
-                (await cluster.Client.GetAsync($"counter {i}")).Result!.Text,
+                (await cluster.Client.GetAsync($"{prefix}counter {i}")).Result!.Text,
                 System.Globalization.CultureInfo.InvariantCulture
             );
         Assert.InRange(counted, done, done + unknown);
@@ -51,7 +61,7 @@ public sealed class CountingTests
         {
             while (Interlocked.Decrement(ref left) >= 0)
             {
-                switch (await client.IncrementAsync(key, timeout: Deadline))
+                switch (await client.IncrementAsync(key, timeout: timeout))
                 {
                     case Done<long>:
                         Interlocked.Increment(ref done);

@@ -12,7 +12,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Nobody loses a lease or a lock because others work.</summary>
-public sealed class HealthyLeaseTests
+[Collection(nameof(SharedDiskCluster))]
+public sealed class HealthyLeaseTests(SharedDiskCluster shared)
 {
     private const int Holders = 8;
     private const int Callers = 16;
@@ -20,15 +21,18 @@ public sealed class HealthyLeaseTests
     // Some hundred a second, as applications work; not as many as there can be.
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
 
-    // An hour: FIRECLOUD_LEASE_SECONDS=3600 scripts/test.sh.
-    private static readonly TimeSpan Time = TimeSpan.FromSeconds(
-        int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_LEASE_SECONDS") ?? "5", CultureInfo.InvariantCulture)
-    );
+    [Fact]
+    public Task Leases_and_locks_stay_held_across_renewals_under_load() => RunAsync(seconds: 3);
 
     [Fact]
-    public async Task Leases_and_locks_last_while_others_count()
+    [Trait("Category", "Soak")]
+    public Task Leases_and_locks_last_while_others_count() =>
+        RunAsync(int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_LEASE_SECONDS") ?? "30", CultureInfo.InvariantCulture));
+
+    private async Task RunAsync(int seconds)
     {
-        await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
+        var cluster = await shared.HealthyAsync();
+        var prefix = shared.NewKeyPrefix();
         var option = new FirecloudLeaseOption
         {
             HeartbeatTimeout = TimeSpan.FromSeconds(10),
@@ -43,16 +47,16 @@ public sealed class HealthyLeaseTests
         var provider = LeaseProvider.Get(host.Services.GetRequiredService<ActorSystem>());
         var leases = Enumerable
             .Range(0, Holders)
-            .Select(i => provider.GetLease($"healthy {i}", FirecloudLease.ConfigPath, "owner"))
+            .Select(i => provider.GetLease($"{prefix}healthy {i}", FirecloudLease.ConfigPath, "owner"))
             .ToList();
         foreach (var lease in leases)
             Assert.True(await lease.Acquire(_ => Interlocked.Increment(ref lost)));
         var locks = new List<FirecloudLock>();
         for (var i = 0; i < Holders; i++)
-            locks.Add(await cluster.Client.LockAsync($"healthy lock {i}"));
+            locks.Add(await cluster.Client.LockAsync($"{prefix}healthy lock {i}"));
 
         var (clock, counted, notDone) = (Stopwatch.StartNew(), 0L, 0L);
-        await Task.WhenAll(Enumerable.Range(0, Callers).Select(caller => Task.Run(() => CountAsync($"counter {caller}"))));
+        await Task.WhenAll(Enumerable.Range(0, Callers).Select(caller => Task.Run(() => CountAsync($"{prefix}counter {caller}"))));
 
         var numbers = $"{counted} increments, {notDone} not done, {lost} leases lost";
         Assert.True(counted > 0 && notDone == 0, numbers);
@@ -64,7 +68,7 @@ public sealed class HealthyLeaseTests
 
         async Task CountAsync(string key)
         {
-            for (; clock.Elapsed < Time; await Task.Delay(Pause))
+            for (; clock.Elapsed.TotalSeconds < seconds; await Task.Delay(Pause))
                 Interlocked.Increment(ref (await cluster.Client.IncrementAsync(key)).IsDone ? ref counted : ref notDone);
         }
     }

@@ -1,38 +1,41 @@
-// KillAllTests.cs - all four processes are killed at one moment, under load, and started again from their disks: what was
-// answered done is there. FIRECLOUD_KILL_ROUNDS sets how often (3 where it is not set).
 using System.Globalization;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-public sealed class KillAllTests(ITestOutputHelper output)
+/// <summary>Kills all four processes simultaneously under load, and checks that every completed write survives.</summary>
+[Collection(nameof(SharedDiskCluster))]
+public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
     private const int Clients = 16;
     private const int LogBlock = 32 << 10;
 
     [Fact]
-    public async Task Killed_at_one_moment_under_load_again_and_again_they_lose_nothing()
+    public Task Cluster_loses_nothing_when_all_nodes_are_killed_under_load() => RunAsync(rounds: 1);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Killed_at_one_moment_under_load_again_and_again_they_lose_nothing() =>
+        RunAsync(int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_KILL_ROUNDS") ?? "3", CultureInfo.InvariantCulture));
+
+    private async Task RunAsync(int rounds)
     {
-        var rounds = int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_KILL_ROUNDS") ?? "3", CultureInfo.InvariantCulture);
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
-        await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
-        var load = new CheckedLoad(cluster.Addresses, keys: 500, seed, Clients);
+        var cluster = await shared.HealthyAsync();
+        var load = new CheckedLoad(cluster.Addresses, keys: 500, seed, Clients, prefix: shared.NewKeyPrefix());
         var result = await load.RunAsync(async () =>
         {
             for (var round = 0; round < rounds; round++)
             {
-                var before = load.Operations;
-                await WaitAsync(() => load.Operations > before + 500 + random.Next(1000));
+                await Poll.UntilOperationsAsync(load, 500 + random.Next(1000));
                 await cluster.KillAllAsync();
-                if (round % 2 == 1)
+                if (round % 2 == 0)
                     Tear(cluster, random);
-                for (var node = 0; node < 4; node++)
-                    cluster.Start(node);
-                for (var node = 0; node < 4; node++)
-                    await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                await shared.HealthyAsync();
+                await Poll.UntilOperationsAsync(load, 500);
             }
         });
         output.WriteLine($"{rounds} times killed: {result}");
@@ -69,16 +72,6 @@ public sealed class KillAllTests(ITestOutputHelper output)
                 continue;
             file.Seek(0, SeekOrigin.End);
             file.Write(record.AsSpan(0, random.Next(record.Length)));
-        }
-    }
-
-    private static async Task WaitAsync(Func<bool> condition)
-    {
-        var end = DateTime.UtcNow.AddSeconds(60);
-        while (!condition())
-        {
-            Assert.True(DateTime.UtcNow < end, "no operation is done any more");
-            await Task.Delay(20);
         }
     }
 }

@@ -11,13 +11,14 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
     private const int ValueLength = 64 << 10;
     private const long LeastHeap = 160 << 20;
 
-    // 1600 for ten times the heap; less by default, so that it takes seconds.
+    // The data must exceed the smallest heap that a node accepts, so this test has no short form.
     private static readonly int MiB = int.Parse(
         Environment.GetEnvironmentVariable("FIRECLOUD_RECOVERY_MIB") ?? "200",
         CultureInfo.InvariantCulture
     );
 
     [Fact]
+    [Trait("Category", "Soak")]
     public async Task A_node_with_the_least_memory_recovers_from_a_cluster_larger_than_it()
     {
         const int Node = 3;

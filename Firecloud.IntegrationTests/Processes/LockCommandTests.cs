@@ -8,31 +8,29 @@ public sealed class LockCommandTests
     [Fact]
     public async Task A_command_runs_alone_and_is_killed_before_anybody_else_can_have_the_lock()
     {
-        await using var cluster = await ProcessCluster.StartAsync();
+        await using var cluster = await TestCluster.StartAsync([1]);
         var held = await RunAsync(cluster, "lock", "job", "--", "sh", "-c", "echo $FIRECLOUD_LOCK_TOKEN; exit 7");
         Assert.True(held.ExitCode == 7, $"{held}");
         Assert.Matches("^\\w{58}\\s+$", held.Output);
 
-        var clock = Stopwatch.StartNew();
         var lost = RunAsync(cluster, "lock", "job", "--lease", "3", "--", "sh", "-c", "echo begun > /dev/stderr; sleep 60");
-        Finished late;
-        do late = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
-        while (late.ExitCode == 0 && clock.Elapsed < TimeSpan.FromSeconds(20));
+        while (!lost.IsCompleted && (await cluster.GetAsync(0, "job")).Value is null)
+            await Task.Delay(20);
+        var late = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
         Assert.Equal((1, "held: Somebody else has the lock.\n"), (late.ExitCode, late.Errors));
 
-        clock.Restart();
-        for (var node = 0; node < 4; node++)
-            await cluster.Node(node).KillAsync();
+        var clock = Stopwatch.StartNew();
+        await cluster.CrashAsync(0);
         var ended = await lost;
         Assert.InRange(clock.Elapsed, TimeSpan.Zero, TimeSpan.FromSeconds(15));
         Assert.True(ended.ExitCode == 4, $"{ended}");
         Assert.Contains("lost: The lock was lost, and sh was killed.", ended.Errors, StringComparison.Ordinal);
     }
 
-    private static Task<Finished> RunAsync(ProcessCluster cluster, params string[] arguments)
+    private static Task<Finished> RunAsync(TestCluster cluster, params string[] arguments)
     {
         var info = Command.Host(arguments);
-        info.Environment["FIRECLOUD_NODES"] = string.Join(' ', cluster.Addresses);
+        info.Environment["FIRECLOUD_NODES"] = cluster.NameOf(0);
         return Command.RunAsync(info);
     }
 }

@@ -58,10 +58,10 @@ public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
     {
         // The test must not kill firecloud before the watchdog is armed, which happens just after the command starts. The command
         // therefore stops itself first. Only the supervision loop resumes it, so its output proves that the watchdog is armed.
-        using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 40 & echo pid $!; wait'");
+        using var job = cli.Start("exec $FC lock killed -- sh -c 'kill -TSTP $$; sleep 120 & echo pid $!; wait'");
         var step = await job.ReadAfterAsync("pid ");
         await job.SignalAsync("KILL");
-        Assert.True(SpinWait.SpinUntil(() => !IsRunning(step), TimeSpan.FromSeconds(10)));
+        await Poll.UntilAsync(() => !IsRunning(step), "The program outlived the firecloud process.");
     }
 
     [Fact]

@@ -4,22 +4,29 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Processes that are killed with SIGKILL and started again, one after the other, while clients go on.</summary>
-public sealed class RestartRoundsTests(ITestOutputHelper output)
+[Collection(nameof(SharedCluster))]
+public sealed class RestartRoundsTests(SharedCluster shared, ITestOutputHelper output)
 {
     [Fact]
-    public async Task Every_node_is_killed_and_started_again_under_load()
+    public Task Cluster_keeps_serving_while_the_master_is_killed_and_restarted() => RunAsync(victims: [0]);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Every_node_is_killed_and_started_again_under_load() => RunAsync(victims: [0, 1, 2, 3]);
+
+    private async Task RunAsync(int[] victims)
     {
-        await using var cluster = await ProcessCluster.StartAsync();
+        var cluster = await shared.HealthyAsync();
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
-        var load = new CheckedLoad(cluster.Addresses, keys: 2000, seed);
+        var load = new CheckedLoad(cluster.Addresses, keys: 2000, seed, prefix: shared.NewKeyPrefix());
         var result = await load.RunAsync(async () =>
         {
-            for (var kill = 0; kill < 4; kill++)
+            foreach (var kill in victims)
             {
+                await Poll.UntilOperationsAsync(load, 200);
                 await cluster.Node(kill).KillAsync();
-                var before = load.Operations;
-                await WaitAsync(() => load.Operations > before + 200, "no operation is done without the killed node");
+                await Poll.UntilOperationsAsync(load, 200);
                 await cluster.RestartAsync(kill);
                 foreach (var each in cluster.Up.ToArray())
                     await cluster.UntilAsync(each, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
@@ -32,16 +39,6 @@ public sealed class RestartRoundsTests(ITestOutputHelper output)
         foreach (var each in cluster.Up.ToArray())
         {
             await cluster.UntilAsync(each, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
-        }
-    }
-
-    private static async Task WaitAsync(Func<bool> condition, string what)
-    {
-        var end = DateTime.UtcNow.AddSeconds(20);
-        while (!condition())
-        {
-            Assert.True(DateTime.UtcNow < end, what);
-            await Task.Delay(20);
         }
     }
 }

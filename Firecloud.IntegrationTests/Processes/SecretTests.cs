@@ -16,7 +16,6 @@ public sealed class SecretTests : IAsyncLifetime
 
     private string ClientsFile => Path.Combine(_folder, "clients");
 
-    // One node has the file from its arguments, the other one from its environment.
     public async Task InitializeAsync()
     {
         _addresses = [.. FreePorts.Udp(2).Select(p => $"127.0.0.1:{p}")];
@@ -35,8 +34,6 @@ public sealed class SecretTests : IAsyncLifetime
                 """
             );
         }
-        _nodes.Add(ServerProcess.StartHost("--config", ConfigFile(0), "--secret-file", MembersFile));
-        _nodes.Add(ServerProcess.Start(WithSecret(MembersFile, "--config", ConfigFile(1))));
     }
 
     public async Task DisposeAsync()
@@ -49,6 +46,9 @@ public sealed class SecretTests : IAsyncLifetime
     [Fact]
     public async Task Nodes_and_clients_with_the_secret_work_together_and_others_are_refused()
     {
+        // One node reads the name of the secret file from its arguments, and the other from its environment.
+        _nodes.Add(ServerProcess.StartHost("--config", ConfigFile(0), "--secret-file", MembersFile));
+        _nodes.Add(ServerProcess.Start(WithSecret(MembersFile, "--config", ConfigFile(1))));
         var printed = await Command.RunAsync(Command.Host("client-secret", "--secret-file", MembersFile));
         Assert.True(printed is { ExitCode: 0, Errors: "" }, $"{printed}");
         Assert.Equal(Secrets.ForClients(Members), printed.Output.TrimEnd('\n'));

@@ -6,7 +6,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>A whole cluster of processes: every interface, every node.</summary>
-public sealed class ServingTests(SharedCluster shared) : IClassFixture<SharedCluster>
+[Collection(nameof(SharedCluster))]
+public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
 {
     // A client in another language, with nothing of ours: texts in, texts out.
     private const string PythonClient = """
@@ -60,6 +61,10 @@ public sealed class ServingTests(SharedCluster shared) : IClassFixture<SharedClu
         """;
 
     private readonly ProcessCluster _cluster = shared.Cluster;
+
+    public Task InitializeAsync() => shared.HealthyAsync();
+
+    public Task DisposeAsync() => Task.CompletedTask;
 
     [Fact]
     public async Task What_the_command_line_puts_at_one_node_it_gets_at_every_other()

@@ -4,19 +4,28 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Processes that are killed and lose their disk, one after the other, the master too, while clients go on.</summary>
-public sealed class WipedDiskTests(ITestOutputHelper output)
+[Collection(nameof(SharedDiskCluster))]
+public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
     [Fact]
-    public async Task Every_node_in_turn_loses_its_disk_under_load_and_nothing_is_lost()
+    public Task Cluster_loses_nothing_when_the_master_loses_its_disk_under_load() => RunAsync(victims: [0]);
+
+    [Fact]
+    [Trait("Category", "Soak")]
+    public Task Every_node_in_turn_loses_its_disk_under_load_and_nothing_is_lost() => RunAsync(victims: [0, 1, 2, 3]);
+
+    private async Task RunAsync(int[] victims)
     {
-        await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
+        var cluster = await shared.HealthyAsync();
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
-        var load = new CheckedLoad(cluster.Addresses, keys: 1000, seed);
+        var prefix = shared.NewKeyPrefix();
+        var load = new CheckedLoad(cluster.Addresses, keys: 1000, seed, prefix: prefix);
         var result = await load.RunAsync(async () =>
         {
-            for (var node = 0; node < 4; node++)
+            foreach (var node in victims)
             {
+                await Poll.UntilOperationsAsync(load, 200);
                 await cluster.Node(node).KillAsync();
                 Directory.Delete(cluster.FolderOf(node), recursive: true);
                 cluster.Start(node);
@@ -31,13 +40,10 @@ public sealed class WipedDiskTests(ITestOutputHelper output)
         {
             await cluster.UntilAsync(each, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
         }
-        // All four have lost everything once; what they have now is on disk again.
-        Assert.True((await cluster.Client.PutAsync("after", "value")).IsDone);
+        // The recovered nodes must have written their state to disk, so that it survives a restart of the whole cluster.
+        Assert.True((await cluster.Client.PutAsync($"{prefix}after", "value")).IsDone);
         await cluster.KillAllAsync();
-        for (var node = 0; node < 4; node++)
-            cluster.Start(node);
-        for (var node = 0; node < 4; node++)
-            await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-        Assert.Equal("value", (await cluster.Client.GetAsync("after")).Result?.Text);
+        await shared.HealthyAsync();
+        Assert.Equal("value", (await cluster.Client.GetAsync($"{prefix}after")).Result?.Text);
     }
 }

@@ -16,17 +16,22 @@ namespace Firecloud.IntegrationTests.Resp;
 /// <param name="port">Of a node that is up; 0 where it is not.</param>
 /// <param name="nodes">How many nodes.</param>
 /// <param name="seed">Of the choice of commands and keys.</param>
-internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed)
+/// <param name="isThrottled">Whether the clients slow down while the test waits for something other than their progress.</param>
+internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bool isThrottled = false)
 {
     private const int Clients = 64;
     private const int Pipeline = 8;
     private const int Keys = 300;
     private const int Counters = 30;
 
+    // The clients stay at full speed for this many batches after a wait, so that the next fault hits requests in flight.
+    private const int ExtraBatches = 200;
+
     private static readonly string[] Refusals = ["-NOQUORUM ", "-BUSY ", "-TIMEDOUT ", "-NOTREADY "];
 
     private readonly HistoryRecorder _recorder = new();
     private int _batches;
+    private int _throttleAfterBatches = int.MaxValue;
     private Task[] _clients = [];
 
     /// <summary>Pipelines that were answered to their ends.</summary>
@@ -62,11 +67,14 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed)
     /// <summary>Waits until so many more pipelines were answered.</summary>
     public async Task UntilAsync(int more)
     {
+        Volatile.Write(ref _throttleAfterBatches, int.MaxValue);
         for (var until = Batches + more; Batches < until; await Task.Delay(10))
         {
             if (_clients.FirstOrDefault(c => c.IsFaulted) is { } failed)
                 await failed;
         }
+        if (isThrottled)
+            Volatile.Write(ref _throttleAfterBatches, Batches + ExtraBatches);
     }
 
     private async Task ClientAsync(int number, Random random, CancellationToken stop)
@@ -80,7 +88,10 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed)
             {
                 await using var client = await RespTestClient.ConnectAsync(port(node), protocol: 2 + (number % 2));
                 while (!stop.IsCancellationRequested && await BatchAsync(client, number, random, last++, seen))
-                    Interlocked.Increment(ref _batches);
+                {
+                    if (Interlocked.Increment(ref _batches) > Volatile.Read(ref _throttleAfterBatches))
+                        await Task.Delay(random.Next(2000), CancellationToken.None);
+                }
             }
             catch (Exception e) when (e is IOException or SocketException)
             {

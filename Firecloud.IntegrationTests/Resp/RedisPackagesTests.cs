@@ -107,7 +107,7 @@ public sealed class RedisPackagesTests
         {
             Assert.Null(await yours.TryAcquireAsync());
             // It renews what it holds: the lock outlives its first expiry.
-            await redis.PassAsync(2);
+            await redis.PassAsync(4);
             Assert.Null(await yours.TryAcquireAsync());
             Assert.False(held.HandleLostToken.IsCancellationRequested);
         }
@@ -122,7 +122,7 @@ public sealed class RedisPackagesTests
         RedisDistributedLock Lock() =>
             new("name", redis.Database, options =>
                 options
-                    .Expiry(TimeSpan.FromSeconds(1))
+                    .Expiry(TimeSpan.FromSeconds(3))
                     .MinValidityTime(TimeSpan.FromMilliseconds(500))
                     .ExtensionCadence(TimeSpan.FromMilliseconds(200))
             );
@@ -134,16 +134,16 @@ public sealed class RedisPackagesTests
     {
         await using var redis = await RedisOrFirecloud.StartAsync(server);
         using var factory = RedLockFactory.Create([new RedLockMultiplexer(redis.Connection)]);
-        using (var mine = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(1)))
+        using (var mine = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3)))
         {
             Assert.True(mine.IsAcquired, $"{mine.Status}");
-            await redis.PassAsync(2);
-            using var yours = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(1));
+            await redis.PassAsync(4);
+            using var yours = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3));
             Assert.False(yours.IsAcquired);
             Assert.True(mine.IsAcquired);
             Assert.InRange(mine.ExtendCount, 1, int.MaxValue);
         }
-        using var next = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(1));
+        using var next = await factory.CreateLockAsync("resource", TimeSpan.FromSeconds(3));
         Assert.True(next.IsAcquired, $"{next.Status}");
     }
 

@@ -88,7 +88,8 @@ public sealed class RespClientsTests
         {
             try
             {
-                Assert.Equal("17", await database.StringGetAsync("key:17"));
+                // The client keeps a request for the crashed node queued until its own timeout, so the test retries sooner.
+                Assert.Equal("17", await database.StringGetAsync("key:17").WaitAsync(TimeSpan.FromSeconds(1)));
                 Assert.True(await database.StringSetAsync("key:17", "again"));
                 break;
             }

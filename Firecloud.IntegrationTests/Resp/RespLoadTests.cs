@@ -1,10 +1,12 @@
 // RespLoadTests.cs - nodes are killed under clients with pipelines: every answer is right, or says that nobody can know.
+using Firecloud.IntegrationTests.Processes;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Resp;
 
-public sealed class RespLoadTests(ITestOutputHelper output)
+[Collection(nameof(SharedCluster))]
+public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output)
 {
     [Fact]
     public async Task A_node_killed_under_pipelining_clients_leaves_a_linearizable_history()
@@ -24,13 +26,23 @@ public sealed class RespLoadTests(ITestOutputHelper output)
     }
 
     [Fact]
+    public async Task History_is_linearizable_when_processes_are_killed_under_throttled_pipelines() =>
+        await KillProcessesAsync(await shared.HealthyAsync(), shared.RespPorts, isThrottled: true);
+
+    [Fact]
+    [Trait("Category", "Soak")]
     public async Task Processes_killed_under_pipelining_clients_leave_a_linearizable_history()
+    {
+        var ports = FreePorts.Tcp(4);
+        await using var cluster = await ProcessCluster.StartAsync(respPorts: ports);
+        await KillProcessesAsync(cluster, ports, isThrottled: false);
+    }
+
+    private async Task KillProcessesAsync(ProcessCluster cluster, int[] ports, bool isThrottled)
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
-        var ports = FreePorts.Tcp(4);
-        await using var cluster = await ProcessCluster.StartAsync(respPorts: ports);
-        var load = new PipelinedLoad(node => cluster.Up.Contains(node) ? ports[node] : 0, 4, seed);
+        var load = new PipelinedLoad(node => cluster.Up.Contains(node) ? ports[node] : 0, 4, seed, isThrottled);
         output.WriteLine(
             await load.RunAsync(async () =>
             {
@@ -39,6 +51,7 @@ public sealed class RespLoadTests(ITestOutputHelper output)
                 await load.UntilAsync(300);
                 cluster.Start(2);
                 await cluster.UntilAsync(2, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+                await load.UntilAsync(200);
                 // The one with two votes, which is the master too.
                 await cluster.Node(0).KillAsync();
                 await load.UntilAsync(300);

@@ -1,0 +1,81 @@
+using System.Diagnostics;
+using System.Text;
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Checks that node processes detect a failure, and refuse requests without a quorum, within one second.</summary>
+[Collection("Exclusive")]
+public sealed class FailureTimingTests
+{
+    [Fact]
+    public async Task Without_the_master_the_others_serve_and_without_a_second_node_they_refuse_at_once()
+    {
+        await using var cluster = await ProcessCluster.StartAsync();
+        await cluster.PutAtAsync(0, "before", "kept");
+        await cluster.Node(0).KillAsync();
+        await FailureTests.ServesEverywhereAsync(cluster);
+
+        await cluster.Node(1).KillAsync();
+        await cluster.UntilSilentAsync(0, 1);
+        foreach (var node in new[] { 2, 3 })
+        {
+            foreach (var text in new[] { "GET [before] [71]", "PUT [before] [lost] [72]" })
+            {
+                var clock = Stopwatch.StartNew();
+                Assert.Equal($"FL [{text[^3..^1]}]", await cluster.TextAsync(node, Encoding.UTF8.GetBytes(text)));
+                Assert.True(clock.ElapsedMilliseconds < 1000, $"{text} took {clock.ElapsedMilliseconds} ms");
+            }
+        }
+        var watch = Stopwatch.StartNew();
+        var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("before"));
+        Assert.True(watch.ElapsedMilliseconds < 1000, $"{watch.ElapsedMilliseconds} ms");
+        Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
+
+        var put = await cluster.RunAsync("put", "before", "lost", "--node", cluster.Addresses[3]);
+        Assert.Equal(3, put.ExitCode);
+        Assert.Matches(
+            "^refused: 2 of 3 votes needed can be reached from 127.0.0.1:[0-9]+. Nothing was written; it is safe to try again.\n$",
+            put.Errors
+        );
+        var status = await cluster.RunAsync("status");
+        Assert.Equal(1, status.ExitCode);
+        Assert.Matches($"{cluster.Addresses[0]} +silent", status.Output);
+        Assert.Matches($"{cluster.Addresses[3]} +voting, refuses +2, 3 needed +", status.Output);
+
+        await AssertRestartedNodeDoesNotVoteAsync(cluster);
+    }
+
+    [Fact]
+    public async Task A_node_that_is_told_to_end_returns_0_and_the_others_notice()
+    {
+        await using var cluster = await ProcessCluster.StartAsync();
+        await cluster.PutAtAsync(3, "before", "kept");
+        var (exitCode, took) = await cluster.Node(3).TerminateAsync();
+        var clock = Stopwatch.StartNew();
+        Assert.True(exitCode == 0, cluster.Node(3).Log);
+        Assert.True(took < TimeSpan.FromSeconds(8), $"{took}");
+        await cluster.UntilSilentAsync(3);
+        Assert.True(clock.ElapsedMilliseconds < 1000, $"It was noticed after {clock.ElapsedMilliseconds} ms.");
+        await FailureTests.ServesEverywhereAsync(cluster);
+    }
+
+    // Nodes 0 and 1 are down, so the remaining nodes have too few votes to restore the state of node 1.
+    private static async Task AssertRestartedNodeDoesNotVoteAsync(ProcessCluster cluster)
+    {
+        await cluster.RestartAsync(1);
+        await cluster.UntilAsync(1, s => s.State == "recovering");
+        foreach (var node in new[] { 2, 3 })
+            await cluster.UntilAsync(node, s => s.Members[1] is { Reachable: true, Voting: false });
+        var status = await cluster.StatusAsync(1);
+        Assert.Contains("has lost its memory", status.Why, StringComparison.Ordinal);
+        Assert.Contains("does not vote yet", status.Why, StringComparison.Ordinal);
+        Assert.Equal((false, 0L), (status.Serving, status.Counters["keys"]));
+        var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("key"));
+        Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
+        var told = await cluster.RunAsync("status", "--node", cluster.Addresses[1]);
+        Assert.Equal(1, told.ExitCode);
+        Assert.Contains("recovering, refuses", told.Output, StringComparison.Ordinal);
+    }
+}

@@ -1,0 +1,34 @@
+using Firecloud.Client;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>A single-node cluster in the test process, for tests whose subject is the command line.</summary>
+public sealed class InProcessNode : IAsyncLifetime
+{
+    private TestCluster _cluster = null!;
+
+    internal string Address => _cluster.NameOf(0);
+
+    internal FirecloudClient Client { get; private set; } = null!;
+
+    public async Task InitializeAsync()
+    {
+        _cluster = await TestCluster.StartAsync([1]);
+        Client = FirecloudClient.For(_cluster.System(0));
+    }
+
+    public async Task DisposeAsync()
+    {
+        await Client.DisposeAsync();
+        await _cluster.DisposeAsync();
+    }
+
+    /// <summary>Runs a client command against the node.</summary>
+    internal Task<Finished> RunAsync(params string[] arguments)
+    {
+        var info = Command.Host(arguments);
+        info.Environment["FIRECLOUD_NODES"] = Address;
+        return Command.RunAsync(info);
+    }
+}

@@ -1,0 +1,24 @@
+using System.Diagnostics;
+using Xunit;
+
+namespace Firecloud.IntegrationTests.Processes;
+
+/// <summary>Waits for conditions that raise no event.</summary>
+internal static class Poll
+{
+    private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);
+
+    /// <summary>Waits until the condition is true, and fails the test with the message after one minute.</summary>
+    public static async Task UntilAsync(Func<bool> condition, string message)
+    {
+        for (var clock = Stopwatch.StartNew(); !condition(); await Task.Delay(20))
+            Assert.True(clock.Elapsed < Timeout, message);
+    }
+
+    /// <summary>Waits until the load has completed the given number of additional operations.</summary>
+    public static Task UntilOperationsAsync(CheckedLoad load, int count)
+    {
+        var target = load.Operations + count;
+        return UntilAsync(() => load.Operations >= target, $"The load did not complete {count} more operations.");
+    }
+}
