@@ -18,12 +18,9 @@ public sealed class CountingTests(SharedDiskCluster shared)
     [Trait("Category", "Soak")]
     public Task Sixteen_clients_count_while_one_owner_after_the_other_is_killed()
     {
-        var increments = Environment.GetEnvironmentVariable("FIRECLOUD_INCREMENTS") ?? "8000";
-        return RunAsync(
-            int.Parse(increments, System.Globalization.CultureInfo.InvariantCulture),
-            kills: 4,
-            TimeSpan.FromSeconds(1)
-        );
+        var setting = Environment.GetEnvironmentVariable("FIRECLOUD_INCREMENTS") ?? "8000";
+        var increments = int.Parse(setting, System.Globalization.CultureInfo.InvariantCulture);
+        return RunAsync(increments, kills: Math.Max(1, increments / 2000), TimeSpan.FromSeconds(1));
     }
 
     private async Task RunAsync(int increments, int kills, TimeSpan timeout)

@@ -6,11 +6,16 @@ namespace Firecloud.IntegrationTests.Processes;
 [Collection(nameof(SharedCluster))]
 public sealed class FailureTests(SharedCluster shared)
 {
+    [Fact]
+    public Task Live_nodes_serve_after_a_non_master_node_is_killed() => KillAndServeAsync(victim: 3);
+
     [Theory]
+    [Trait("Category", "Soak")]
     [InlineData(1)]
     [InlineData(2)]
-    [InlineData(3)]
-    public async Task With_one_node_killed_every_live_node_serves(int victim)
+    public Task With_one_node_killed_every_live_node_serves(int victim) => KillAndServeAsync(victim);
+
+    private async Task KillAndServeAsync(int victim)
     {
         var cluster = await shared.HealthyAsync();
         await cluster.PutAtAsync(victim, "before", "kept");

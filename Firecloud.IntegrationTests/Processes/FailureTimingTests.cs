@@ -48,7 +48,7 @@ public sealed class FailureTimingTests
     }
 
     [Fact]
-    public async Task A_node_that_is_told_to_end_returns_0_and_the_others_notice()
+    public async Task Node_exits_0_on_SIGTERM_and_the_others_detect_it_within_a_second()
     {
         await using var cluster = await ProcessCluster.StartAsync();
         await cluster.PutAtAsync(3, "before", "kept");
@@ -74,8 +74,8 @@ public sealed class FailureTimingTests
         Assert.Equal((false, 0L), (status.Serving, status.Counters["keys"]));
         var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("key"));
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
-        var told = await cluster.RunAsync("status", "--node", cluster.Addresses[1]);
-        Assert.Equal(1, told.ExitCode);
-        Assert.Contains("recovering, refuses", told.Output, StringComparison.Ordinal);
+        var run = await cluster.RunAsync("status", "--node", cluster.Addresses[1]);
+        Assert.Equal(1, run.ExitCode);
+        Assert.Contains("recovering, refuses", run.Output, StringComparison.Ordinal);
     }
 }

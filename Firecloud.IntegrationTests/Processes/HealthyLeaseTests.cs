@@ -56,7 +56,7 @@ public sealed class HealthyLeaseTests(SharedDiskCluster shared)
             locks.Add(await cluster.Client.LockAsync($"{prefix}healthy lock {i}"));
 
         var (clock, counted, notDone) = (Stopwatch.StartNew(), 0L, 0L);
-        await Task.WhenAll(Enumerable.Range(0, Callers).Select(caller => Task.Run(() => CountAsync($"{prefix}counter {caller}"))));
+        await Task.WhenAll(Enumerable.Range(0, Callers).Select(i => Task.Run(() => CountAsync($"{prefix}counter {i}"))));
 
         var numbers = $"{counted} increments, {notDone} not done, {lost} leases lost";
         Assert.True(counted > 0 && notDone == 0, numbers);

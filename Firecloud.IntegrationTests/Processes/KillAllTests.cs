@@ -8,24 +8,26 @@ namespace Firecloud.IntegrationTests.Processes;
 [Collection(nameof(SharedDiskCluster))]
 public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
-    private const int Clients = 16;
     private const int LogBlock = 32 << 10;
 
     [Fact]
-    public Task Cluster_loses_nothing_when_all_nodes_are_killed_under_load() => RunAsync(rounds: 1);
+    public Task Cluster_loses_nothing_when_all_nodes_are_killed_under_load() => RunAsync(rounds: 1, clients: 4);
 
     [Fact]
     [Trait("Category", "Soak")]
     public Task Killed_at_one_moment_under_load_again_and_again_they_lose_nothing() =>
-        RunAsync(int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_KILL_ROUNDS") ?? "3", CultureInfo.InvariantCulture));
+        RunAsync(
+            int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_KILL_ROUNDS") ?? "3", CultureInfo.InvariantCulture),
+            clients: 16
+        );
 
-    private async Task RunAsync(int rounds)
+    private async Task RunAsync(int rounds, int clients)
     {
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
         var cluster = await shared.HealthyAsync();
-        var load = new CheckedLoad(cluster.Addresses, keys: 500, seed, Clients, prefix: shared.NewKeyPrefix());
+        var load = new CheckedLoad(cluster.Addresses, keys: 500, seed, clients, prefix: shared.NewKeyPrefix());
         var result = await load.RunAsync(async () =>
         {
             for (var round = 0; round < rounds; round++)

@@ -8,18 +8,18 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class RestartRoundsTests(SharedCluster shared, ITestOutputHelper output)
 {
     [Fact]
-    public Task Cluster_keeps_serving_while_the_master_is_killed_and_restarted() => RunAsync(victims: [0]);
+    public Task Cluster_keeps_serving_while_the_master_is_killed_and_restarted() => RunAsync(victims: [0], clients: 2);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Every_node_is_killed_and_started_again_under_load() => RunAsync(victims: [0, 1, 2, 3]);
+    public Task Every_node_is_killed_and_started_again_under_load() => RunAsync(victims: [0, 1, 2, 3], clients: 8);
 
-    private async Task RunAsync(int[] victims)
+    private async Task RunAsync(int[] victims, int clients)
     {
         var cluster = await shared.HealthyAsync();
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
-        var load = new CheckedLoad(cluster.Addresses, keys: 2000, seed, prefix: shared.NewKeyPrefix());
+        var load = new CheckedLoad(cluster.Addresses, keys: 2000, seed, clients, prefix: shared.NewKeyPrefix());
         var result = await load.RunAsync(async () =>
         {
             foreach (var kill in victims)

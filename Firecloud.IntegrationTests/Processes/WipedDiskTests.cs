@@ -8,19 +8,19 @@ namespace Firecloud.IntegrationTests.Processes;
 public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
     [Fact]
-    public Task Cluster_loses_nothing_when_the_master_loses_its_disk_under_load() => RunAsync(victims: [0]);
+    public Task Cluster_loses_nothing_when_the_master_loses_its_disk_under_load() => RunAsync(victims: [0], clients: 2);
 
     [Fact]
     [Trait("Category", "Soak")]
-    public Task Every_node_in_turn_loses_its_disk_under_load_and_nothing_is_lost() => RunAsync(victims: [0, 1, 2, 3]);
+    public Task Every_node_in_turn_loses_its_disk_under_load_and_nothing_is_lost() => RunAsync(victims: [0, 1, 2, 3], clients: 8);
 
-    private async Task RunAsync(int[] victims)
+    private async Task RunAsync(int[] victims, int clients)
     {
         var cluster = await shared.HealthyAsync();
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
         var prefix = shared.NewKeyPrefix();
-        var load = new CheckedLoad(cluster.Addresses, keys: 1000, seed, prefix: prefix);
+        var load = new CheckedLoad(cluster.Addresses, keys: 1000, seed, clients, prefix: prefix);
         var result = await load.RunAsync(async () =>
         {
             foreach (var node in victims)
