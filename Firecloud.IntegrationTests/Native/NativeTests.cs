@@ -1,5 +1,7 @@
-using System.Diagnostics;
+using System.Collections.Concurrent;
 using Xunit;
+using PipeSource = CliWrap.PipeSource;
+using PipeTarget = CliWrap.PipeTarget;
 
 namespace Firecloud.IntegrationTests.Native;
 
@@ -58,24 +60,26 @@ public sealed class NativeTests : IDisposable
     {
         var program = await CompileAsync();
         await using var cluster = await ProcessCluster.StartAsync(onDisk: true);
-        using var threads = Process.Start(Command.Program(program, ["threads", "killed", .. cluster.Addresses]))!;
-        using var late = new CancellationTokenSource(TimeSpan.FromMinutes(3));
-        try
+        using var timeout = new CancellationTokenSource(TimeSpan.FromMinutes(3));
+        var lines = new ConcurrentQueue<string>();
+        var started = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);
+        var input = PipeSource.Create(
+            async (stream, cancellation) =>
+            {
+                await started.Task.WaitAsync(cancellation);
+                await cluster.Node(0).KillAsync();
+                await stream.WriteAsync("killed\n"u8.ToArray(), cancellation);
+            }
+        );
+        var output = PipeTarget.ToDelegate(line =>
         {
-            var begun = await threads.StandardOutput.ReadLineAsync(late.Token);
-            Assert.True(begun == "under way", begun);
-            await cluster.Node(0).KillAsync();
-            await threads.StandardInput.WriteLineAsync("killed".AsMemory(), late.Token);
-            await threads.StandardInput.FlushAsync(late.Token);
-            var said = await threads.StandardOutput.ReadToEndAsync(late.Token);
-            await threads.WaitForExitAsync(late.Token);
-            Assert.True(threads.ExitCode == 0 && said.EndsWith("fine\n", StringComparison.Ordinal), said);
-        }
-        finally
-        {
-            if (!threads.HasExited)
-                threads.Kill();
-        }
+            lines.Enqueue(line);
+            started.TrySetResult();
+        });
+        var threads = Command.Program(program, ["threads", "killed", .. cluster.Addresses]);
+        var result = await Command.Execute(threads, input, output, PipeTarget.Null, kill: timeout.Token);
+        Assert.True(result.ExitCode == 0 && lines.ToArray() is ["under way", .., "fine"], string.Join('\n', lines));
+        Assert.False(cluster.Node(0).IsRunning);
     }
 
     [NativeFact]

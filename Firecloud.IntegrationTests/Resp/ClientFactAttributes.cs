@@ -1,6 +1,5 @@
 // ClientFactAttributes.cs - tests that need a client library of another language: where it is missing they are skipped, and say
 // what is.
-using System.Diagnostics;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;
@@ -42,29 +41,18 @@ internal sealed class NodeRedisTheoryAttribute : TheoryAttribute
 
 internal static class Programs
 {
-    private const int PatienceMs = 120_000;
-
     /// <summary>Runs a program.</summary>
     /// <returns>Null where it ended well; else what it said, in a line.</returns>
     public static string? WhyNot(string program, params string[] arguments)
     {
         try
         {
-            using var process = Process.Start(Command.Program(program, arguments))!;
-            process.StandardInput.Close();
-            var output = process.StandardOutput.ReadToEndAsync();
-            var errors = process.StandardError.ReadToEndAsync();
-            if (!process.WaitForExit(PatienceMs))
-            {
-                process.Kill(entireProcessTree: true);
-                return $"{program} did not end within {PatienceMs / 1000} s.";
-            }
-            Task.WaitAll(output, errors);
-            return process.ExitCode == 0 ? null : $"{program}: {errors.Result.Trim().ReplaceLineEndings("; ")}";
+            var run = Command.Run(Command.Program(program, arguments));
+            return run.ExitCode == 0 ? null : $"{program}: {run.Errors.Trim().ReplaceLineEndings("; ")}";
         }
-        catch (System.ComponentModel.Win32Exception e)
+        catch (Exception e) when (e is SetupException or TimeoutException)
         {
-            return $"{program}: {e.Message}";
+            return e.Message;
         }
     }
 }

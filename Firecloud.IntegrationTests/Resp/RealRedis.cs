@@ -1,15 +1,14 @@
 using System.Diagnostics;
 using System.Net.Sockets;
-using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;
 
 /// <summary>A redis-server of this machine's, without files.</summary>
 internal sealed class RealRedis : IAsyncDisposable
 {
-    private readonly Process _process;
+    private readonly ServerProcess _process;
 
-    private RealRedis(Process process, int port) => (_process, Port) = (process, port);
+    private RealRedis(ServerProcess process, int port) => (_process, Port) = (process, port);
 
     public int Port { get; }
 
@@ -27,39 +26,37 @@ internal sealed class RealRedis : IAsyncDisposable
             "--appendonly",
             "no"
         );
-        info.RedirectStandardInput = false;
-        Process process;
+        var redis = new RealRedis(ServerProcess.Start(info), port);
         try
         {
-            process = Process.Start(info)!;
+            await redis.UntilReadyAsync();
+            return redis;
         }
-        catch (System.ComponentModel.Win32Exception e)
+        catch
         {
-            Assert.Fail($"redis-server can't be run ({e.Message}); install it (Debian: redis-server), this test needs it.");
+            await redis.DisposeAsync();
             throw;
-        }
-        process.BeginOutputReadLine();
-        process.BeginErrorReadLine();
-        var redis = new RealRedis(process, port);
-        for (var end = DateTime.UtcNow.AddSeconds(30); ; await Task.Delay(20))
-        {
-            try
-            {
-                await using var client = await RespTestClient.ConnectAsync(port);
-                if (await client.AskAsync("PING") == "+PONG")
-                    return redis;
-            }
-            catch (Exception e) when (e is SocketException or IOException && DateTime.UtcNow < end && !process.HasExited)
-            {
-                // It is starting.
-            }
         }
     }
 
-    public async ValueTask DisposeAsync()
+    public ValueTask DisposeAsync() => _process.DisposeAsync();
+
+    private async Task UntilReadyAsync()
     {
-        _process.Kill();
-        await _process.WaitForExitAsync();
-        _process.Dispose();
+        var clock = Stopwatch.StartNew();
+        for (; _process.IsRunning && clock.Elapsed < TimeSpan.FromMinutes(1); await Polling.DelayAsync(clock.Elapsed))
+        {
+            try
+            {
+                await using var client = await RespTestClient.ConnectAsync(Port);
+                if (await client.AskAsync("PING") == "+PONG")
+                    return;
+            }
+            catch (Exception e) when (e is SocketException or IOException)
+            {
+                // The server is not listening yet.
+            }
+        }
+        throw new SetupException($"redis-server did not start:\n{_process.LastWords}");
     }
 }

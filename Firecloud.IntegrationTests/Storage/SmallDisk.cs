@@ -1,4 +1,3 @@
-using System.Diagnostics;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;
@@ -44,10 +43,8 @@ internal sealed class SmallDisk : IDisposable
 
     private static string? Run(string program, params string[] arguments)
     {
-        using var process = Process.Start(new ProcessStartInfo(program, arguments) { RedirectStandardError = true })!;
-        var error = process.StandardError.ReadToEnd();
-        process.WaitForExit();
-        return process.ExitCode == 0 ? null : $"{program}: {error}";
+        var run = Command.Run(Command.Program(program, arguments));
+        return run.ExitCode == 0 ? null : $"{program}: {run.Errors}";
     }
 }
 

@@ -3,8 +3,10 @@
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
+using CliWrap;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
+using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Storage;
 
@@ -57,8 +59,12 @@ internal static class StoreBench
         }
         try
         {
-            using var child = Process.Start(Environment.ProcessPath!, Arguments(folder, keys, bytes));
-            await child.WaitForExitAsync();
+            var child = await Cli.Wrap(Environment.ProcessPath!)
+                .WithArguments(Arguments(folder, keys, bytes))
+                .WithStandardOutputPipe(PipeTarget.ToStream(Console.OpenStandardOutput()))
+                .WithStandardErrorPipe(PipeTarget.ToStream(Console.OpenStandardError()))
+                .WithValidation(CommandResultValidation.None)
+                .ExecuteAsync();
             if (child.ExitCode != 0)
                 return child.ExitCode;
             Say($"on disk: {Mebibytes(SizeOf(folder))} MiB, {SizeOf(folder) / keys} bytes per key");

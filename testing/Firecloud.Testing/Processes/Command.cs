@@ -1,5 +1,7 @@
 using System.ComponentModel;
 using System.Diagnostics;
+using System.Text;
+using CliWrap;
 
 namespace Firecloud.Testing;
 
@@ -13,10 +15,10 @@ internal sealed record Finished(int ExitCode, string Output, string Errors)
     public override string ToString() => $"exit code {ExitCode}\n{Output}{Errors}";
 }
 
-/// <summary>Runs processes to their end; none outlives its time.</summary>
+/// <summary>Describes commands, and runs them to completion with CliWrap.</summary>
 internal static class Command
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
+    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2);
 
     /// <summary>The node's program: what FIRECLOUD_DLL names, or that beside the running one, of the same build.</summary>
     public static string HostDll { get; } =
@@ -52,41 +54,76 @@ internal static class Command
             .Select(folder => Path.Combine(folder, program))
             .FirstOrDefault(File.Exists);
 
-    /// <summary>Runs a process to its end.</summary>
-    /// <param name="info">What to run.</param>
-    /// <param name="input">What it reads.</param>
-    /// <param name="patience">When it is ended; null for a minute.</param>
+    /// <summary>Adds variables to the environment of a command and returns that command.</summary>
+    public static ProcessStartInfo WithEnvironment(this ProcessStartInfo info, IEnumerable<KeyValuePair<string, string>> values)
+    {
+        foreach (var (name, value) in values)
+            info.Environment[name] = value;
+        return info;
+    }
+
+    /// <summary>Runs a command to completion and captures its output.</summary>
+    /// <param name="info">The command.</param>
+    /// <param name="input">The text for its standard input.</param>
+    /// <param name="patience">The timeout after which the process tree is killed. The default is two minutes.</param>
+    /// <exception cref="SetupException">The program is not installed.</exception>
+    /// <exception cref="TimeoutException">The timeout expired. The message contains the output so far.</exception>
     public static async Task<Finished> RunAsync(ProcessStartInfo info, string input = "", TimeSpan? patience = null)
     {
-        using var process = Start(info);
-        using var late = new CancellationTokenSource(patience ?? Patience);
+        var (output, errors) = (new StringBuilder(), new StringBuilder());
+        var timeout = patience ?? DefaultTimeout;
+        using var expired = new CancellationTokenSource(timeout);
         try
         {
-            var output = process.StandardOutput.ReadToEndAsync(late.Token);
-            var errors = process.StandardError.ReadToEndAsync(late.Token);
-            await process.StandardInput.WriteAsync(input);
-            process.StandardInput.Close();
-            await process.WaitForExitAsync(late.Token);
-            return new Finished(process.ExitCode, await output, await errors);
+            var result = await Execute(
+                info,
+                PipeSource.FromString(input, Encoding.UTF8),
+                PipeTarget.ToStringBuilder(output, Encoding.UTF8),
+                PipeTarget.ToStringBuilder(errors, Encoding.UTF8),
+                kill: expired.Token
+            );
+            return new Finished(result.ExitCode, output.ToString(), errors.ToString());
         }
         catch (OperationCanceledException)
         {
-            process.Kill(entireProcessTree: true);
-            throw new TimeoutException(
-                $"{info.FileName} {string.Join(' ', info.ArgumentList)} did not end within {(patience ?? Patience).TotalSeconds} s."
-            );
+            var commandLine = $"{info.FileName} {string.Join(' ', info.ArgumentList)}";
+            throw new TimeoutException($"{commandLine} did not exit within {timeout.TotalSeconds} s.\n{output}{errors}");
         }
     }
 
-    private static Process Start(ProcessStartInfo info)
+    /// <summary>Runs a command to completion for a caller that cannot await, such as a constructor.</summary>
+    public static Finished Run(ProcessStartInfo info) => Task.Run(() => RunAsync(info)).GetAwaiter().GetResult();
+
+    /// <summary>Starts a command. The task completes when the process has exited and its output has been read.</summary>
+    /// <exception cref="SetupException">The program is not installed.</exception>
+    public static CommandTask<CommandResult> Execute(
+        ProcessStartInfo info,
+        PipeSource input,
+        PipeTarget output,
+        PipeTarget errors,
+        Action<Process>? started = null,
+        CancellationToken kill = default
+    )
     {
+        // CliWrap applies its variables on top of the inherited environment, so a removed variable needs an explicit null.
+        var environment = new Dictionary<string, string?>(info.Environment);
+        foreach (string inherited in Environment.GetEnvironmentVariables().Keys)
+            environment.TryAdd(inherited, null);
         try
         {
-            return Process.Start(info)!;
+            return Cli.Wrap(info.FileName)
+                .WithArguments(info.ArgumentList)
+                .WithWorkingDirectory(info.WorkingDirectory)
+                .WithEnvironmentVariables(environment)
+                .WithValidation(CommandResultValidation.None)
+                .WithStandardInputPipe(input)
+                .WithStandardOutputPipe(output)
+                .WithStandardErrorPipe(errors)
+                .ExecuteAsync(null, started, kill, CancellationToken.None);
         }
         catch (Win32Exception e)
         {
-            throw new SetupException($"{info.FileName} can't be run: {e.Message}. Install it.");
+            throw new SetupException($"{info.FileName} can't be run: {e.GetBaseException().Message}. Install it.");
         }
     }
 

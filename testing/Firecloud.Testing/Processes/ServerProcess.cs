@@ -1,8 +1,9 @@
 using System.Collections.Concurrent;
-using System.ComponentModel;
 using System.Diagnostics;
 using System.Globalization;
 using System.Runtime.InteropServices;
+using System.Text;
+using CliWrap;
 
 namespace Firecloud.Testing;
 
@@ -13,36 +14,34 @@ internal sealed class ServerProcess : IAsyncDisposable
     private const int LastLines = 30;
     private const double TicksPerSecond = 100; // USER_HZ, the same on all Linux machines
 
+    private static readonly TimeSpan ExitTimeout = TimeSpan.FromMinutes(1);
     private static readonly ConcurrentDictionary<ServerProcess, bool> Running = [];
     private static readonly List<PosixSignalRegistration> Signals = [];
 
     static ServerProcess() => AppDomain.CurrentDomain.ProcessExit += (_, _) => End();
 
-    private readonly Process _process;
     private readonly Queue<string> _lines = [];
+    private Process? _process;
 
     private ServerProcess(ProcessStartInfo info)
     {
-        _process = new Process { StartInfo = info };
-        _process.OutputDataReceived += (_, line) => Keep(line.Data);
-        _process.ErrorDataReceived += (_, line) => Keep(line.Data);
-        try
-        {
-            _process.Start();
-        }
-        catch (Win32Exception e)
-        {
-            throw new SetupException($"{info.FileName} can't be run: {e.Message}. Install it.");
-        }
+        var log = PipeTarget.ToDelegate(Keep, Encoding.UTF8);
+        var execution = Command.Execute(info, PipeSource.Null, log, log, process => _process = process);
+        Id = execution.ProcessId;
+        Exited = execution.Task;
         Running.TryAdd(this, true);
-        _process.StandardInput.Close();
-        _process.BeginOutputReadLine();
-        _process.BeginErrorReadLine();
+        _ = Exited.ContinueWith(exited => Running.TryRemove(this, out _), TaskScheduler.Default);
     }
 
-    public int Id => _process.Id;
+    /// <summary>Occurs when the current process exits, before the servers are killed and the work folders are deleted.</summary>
+    public static event Action? CleaningUp;
 
-    public bool IsRunning => !_process.HasExited;
+    public int Id { get; }
+
+    /// <summary>Completes when the process has exited and <see cref="Log"/> contains its last line.</summary>
+    public Task<CommandResult> Exited { get; }
+
+    public bool IsRunning => !Exited.IsCompleted;
 
     /// <summary>What it printed so far, the last 100,000 lines of it.</summary>
     public string Log
@@ -69,7 +68,7 @@ internal sealed class ServerProcess : IAsyncDisposable
     {
         get
         {
-            var stat = File.ReadAllText($"/proc/{_process.Id}/stat");
+            var stat = File.ReadAllText($"/proc/{Id}/stat");
             var fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' '); // the name before it may hold anything
             return (Number(fields[11]) + Number(fields[12])) / TicksPerSecond;
         }
@@ -80,7 +79,7 @@ internal sealed class ServerProcess : IAsyncDisposable
     {
         get
         {
-            var line = File.ReadLines($"/proc/{_process.Id}/status").First(l => l.StartsWith("VmRSS:", StringComparison.Ordinal));
+            var line = File.ReadLines($"/proc/{Id}/status").First(l => l.StartsWith("VmRSS:", StringComparison.Ordinal));
             return 1024 * Number(line.Split(' ', StringSplitOptions.RemoveEmptyEntries)[1]);
         }
     }
@@ -119,12 +118,12 @@ internal sealed class ServerProcess : IAsyncDisposable
     public async Task KillAsync()
     {
         Kill();
-        await _process.WaitForExitAsync();
+        await EndedAsync();
     }
 
     /// <summary>Waits until it has ended by itself.</summary>
     /// <exception cref="TimeoutException">It goes on for a minute.</exception>
-    public Task EndedAsync() => _process.WaitForExitAsync().WaitAsync(TimeSpan.FromMinutes(1));
+    public Task EndedAsync() => Exited.WaitAsync(ExitTimeout);
 
     /// <summary>SIGTERM.</summary>
     /// <returns>A task with the exit code, and the time it took to end.</returns>
@@ -134,25 +133,20 @@ internal sealed class ServerProcess : IAsyncDisposable
     public async Task<(int ExitCode, TimeSpan Took)> EndAsync(string signal)
     {
         var clock = Stopwatch.StartNew();
-        await Command.RunAsync(Command.Program("kill", $"-{signal}", _process.Id.ToString(CultureInfo.InvariantCulture)));
-        using var late = new CancellationTokenSource(TimeSpan.FromSeconds(20));
-        await _process.WaitForExitAsync(late.Token);
-        return (_process.ExitCode, clock.Elapsed);
+        await Command.RunAsync(Command.Program("kill", $"-{signal}", Id.ToString(CultureInfo.InvariantCulture)));
+        var result = await Exited.WaitAsync(ExitTimeout);
+        return (result.ExitCode, clock.Elapsed);
     }
 
-    public async ValueTask DisposeAsync()
-    {
-        await KillAsync();
-        Running.TryRemove(this, out _);
-        _process.Dispose();
-    }
+    public async ValueTask DisposeAsync() => await KillAsync();
 
+    // CliWrap's cancellation scans the process table for children first, which is too slow to crash several nodes together.
     private void Kill()
     {
         try
         {
-            if (!_process.HasExited)
-                _process.Kill();
+            if (IsRunning)
+                _process!.Kill();
         }
         catch (InvalidOperationException)
         {
@@ -162,19 +156,18 @@ internal sealed class ServerProcess : IAsyncDisposable
 
     private static void End()
     {
-        foreach (var server in Running.Keys)
+        CleaningUp?.Invoke();
+        var servers = Running.Keys;
+        foreach (var server in servers)
             server.Kill();
-        foreach (var server in Running.Keys)
-            server._process.WaitForExit(TimeSpan.FromSeconds(5));
+        Task.WaitAll([.. servers.Select(server => server.Exited)], TimeSpan.FromSeconds(10));
         WorkFolder.RemoveAll();
     }
 
     private static long Number(string text) => long.Parse(text, CultureInfo.InvariantCulture);
 
-    private void Keep(string? line)
+    private void Keep(string line)
     {
-        if (line is null)
-            return;
         lock (_lines)
         {
             if (_lines.Count == MostLines)
