@@ -26,7 +26,7 @@ public sealed class ClusterHealthTests
                 .Select(n => ((string)n!["address"]!, (string)n["state"]!, n["problems"]!.AsArray().Count))
         );
 
-        await using var server = await RespServer.StartAsync(cluster.System(1), cluster.Node(1));
+        var server = await cluster.StartRespServerAsync(1);
         var info = await RespInfo.FirecloudAsync(server);
         Assert.Contains(("members", (object)4), info);
         Assert.Contains(("members_reachable", (object)3), info);

@@ -143,7 +143,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     public async Task MemberEndpoint_returns_an_error_status_for_a_refused_change()
     {
         await using var cluster = await TestCluster.StartAsync([1], "firecloud.http.listen = \"127.0.0.1:0\"");
-        await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        var server = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
         http.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
         using var abort = new StringContent("{\"order\":\"abort\"}");

@@ -9,46 +9,44 @@ public sealed class SecretTests : IAsyncLifetime
     private const string Members = TestSecrets.Members;
 
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
-    private readonly List<ServerProcess> _nodes = [];
+    private ProcessCluster _cluster = null!;
     private string[] _addresses = [];
 
     private string MembersFile => Path.Combine(_folder, "members");
 
     private string ClientsFile => Path.Combine(_folder, "clients");
 
-    // One node has the file from its arguments, the other one from its environment.
     public async Task InitializeAsync()
     {
-        _addresses = [.. FreePorts.Udp(2).Select(p => $"127.0.0.1:{p}")];
         await TestSecrets.WriteAsync(MembersFile, $"{Members}\n");
-        for (var i = 0; i < 2; i++)
-        {
-            await File.WriteAllTextAsync(
-                ConfigFile(i),
-                $$"""
-                akka.remote.firecloud-udp.derived-client-secret = on
-                firecloud {
-                  node = {{i}}
-                  members = [{{string.Join(", ", _addresses.Select(a => $"\"{a}\""))}}]
-                  votes = [1, 1]
-                }
-                """
-            );
-        }
-        _nodes.Add(ServerProcess.StartHost("--config", ConfigFile(0), "--secret-file", MembersFile));
-        _nodes.Add(ServerProcess.Start(WithSecret(MembersFile, "--config", ConfigFile(1))));
+        _cluster = ProcessCluster.Create(
+            new ProcessClusterOptions
+            {
+                Votes = [1, 1],
+                OnDisk = true,
+                Folder = _folder,
+                Settings = "akka.remote.firecloud-udp.derived-client-secret = on",
+                WrapCommand = (node, _) =>
+                    node == 0
+                        ? Command.Host("--config", ConfigFile(0), "--secret-file", MembersFile)
+                        : WithSecret(MembersFile, "--config", ConfigFile(1)),
+            }
+        );
+        _addresses = _cluster.Addresses;
     }
 
     public async Task DisposeAsync()
     {
-        foreach (var node in _nodes)
-            await node.DisposeAsync();
+        await _cluster.DisposeAsync();
         Directory.Delete(_folder, recursive: true);
     }
 
     [Fact]
     public async Task Nodes_and_clients_with_the_secret_work_together_and_others_are_refused()
     {
+        // One node reads the name of the secret file from its arguments, and the other from its environment.
+        _cluster.Start(0);
+        _cluster.Start(1);
         var printed = await Command.RunAsync(Command.Host("client-secret", "--secret-file", MembersFile));
         Assert.True(printed is { ExitCode: 0, Errors: "" }, $"{printed}");
         Assert.Equal(Secrets.ForClients(Members), printed.Output.TrimEnd('\n'));
@@ -75,7 +73,7 @@ public sealed class SecretTests : IAsyncLifetime
             Assert.True(refused is { ExitCode: 3, Output: "" }, $"{refused}");
         }
         Assert.Equal("v\n", (await Command.RunAsync(WithSecret(ClientsFile, "get", "k", "--node", _addresses[0]))).Output);
-        Assert.All(_nodes, node => Assert.DoesNotContain(Members, node.Log, StringComparison.Ordinal));
+        Assert.DoesNotContain(Members, Logs, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -123,7 +121,7 @@ public sealed class SecretTests : IAsyncLifetime
         Assert.True(none.ExitCode == 2 && none.Errors.Contains("--secret-file FILE", StringComparison.Ordinal), $"{none}");
     }
 
-    private string Logs => string.Join("\n---\n", _nodes.Select(n => n.Log));
+    private string Logs => _cluster.Logs;
 
     private async Task<Finished> PutUntilDoneAsync()
     {
@@ -134,7 +132,7 @@ public sealed class SecretTests : IAsyncLifetime
         return put;
     }
 
-    private string ConfigFile(int node) => Path.Combine(_folder, $"node-{node}.conf");
+    private string ConfigFile(int node) => _cluster.ConfigFile(node);
 
     private static System.Diagnostics.ProcessStartInfo WithSecret(string file, params string[] arguments)
     {

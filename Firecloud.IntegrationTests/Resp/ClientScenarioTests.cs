@@ -22,7 +22,7 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     [Fact]
     public async Task StackExchange_Redis_plays_it()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         var options = new ConfigurationOptions
         {
             AbortOnConnectFail = false,
@@ -30,7 +30,7 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
             AsyncTimeout = 20_000,
         };
         for (var node = 0; node < 4; node++)
-            options.EndPoints.Add("127.0.0.1", cluster.Port(node));
+            options.EndPoints.Add("127.0.0.1", cluster.RespPort(node));
         await using var redis = await ConnectionMultiplexer.ConnectAsync(options);
         var database = redis.GetDatabase();
         using var steps = JsonDocument.Parse(await File.ReadAllBytesAsync(Path.Combine(Folder, "calls.json")));
@@ -54,10 +54,10 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     // At a node, and when another one is gone, at a third.
     private async Task PlayAsync(string program, string script, params string[] more)
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         foreach (var node in new[] { 2, 3 })
         {
-            var port = cluster.Port(node).ToString(CultureInfo.InvariantCulture);
+            var port = cluster.RespPort(node).ToString(CultureInfo.InvariantCulture);
             var run = await Command.RunAsync(Command.Program(program, [Path.Combine(Folder, script), port, .. more]));
             Assert.True(run.ExitCode == 0 && run.Output.Contains(" steps played ", StringComparison.Ordinal), $"{run}");
             output.WriteLine(run.Output.Trim());
@@ -65,7 +65,7 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
                 break;
             await cluster.CrashAsync(0);
             // What is sent to it in vain may be unknown.
-            await cluster.Nodes.UntilSeenAsync(0);
+            await cluster.UntilSeenAsync(0);
         }
     }
 

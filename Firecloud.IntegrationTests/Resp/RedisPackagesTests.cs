@@ -166,9 +166,9 @@ internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultip
             options.EndPoints.Add("127.0.0.1", real.Port);
             return new RedisOrFirecloud(real, await ConnectionMultiplexer.ConnectAsync(options));
         }
-        var cluster = await RespCluster.StartAsync();
-        for (var node = 0; node < cluster.Nodes.Count; node++)
-            options.EndPoints.Add("127.0.0.1", cluster.Port(node));
+        var cluster = await TestCluster.StartWithRespAsync();
+        for (var node = 0; node < cluster.Count; node++)
+            options.EndPoints.Add("127.0.0.1", cluster.RespPort(node));
         return new RedisOrFirecloud(cluster, await ConnectionMultiplexer.ConnectAsync(options));
     }
 

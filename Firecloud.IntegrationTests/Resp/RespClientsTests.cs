@@ -10,27 +10,27 @@ public sealed class RespClientsTests
     [Fact]
     public async Task Redis_cli_talks_to_any_node()
     {
-        await using var cluster = await RespCluster.StartAsync();
-        Assert.Equal("OK", await CliAsync(cluster.Port(1), "SET", "k", "a b"));
-        Assert.Equal("\"a b\"", await CliAsync(cluster.Port(2), "--no-raw", "GET", "k"));
-        Assert.Equal("(integer) 5", await CliAsync(cluster.Port(3), "--no-raw", "-3", "INCRBY", "n", "5"));
-        Assert.Contains("redis_version:", await CliAsync(cluster.Port(), "INFO"), StringComparison.Ordinal);
+        await using var cluster = await TestCluster.StartWithRespAsync();
+        Assert.Equal("OK", await CliAsync(cluster.RespPort(1), "SET", "k", "a b"));
+        Assert.Equal("\"a b\"", await CliAsync(cluster.RespPort(2), "--no-raw", "GET", "k"));
+        Assert.Equal("(integer) 5", await CliAsync(cluster.RespPort(3), "--no-raw", "-3", "INCRBY", "n", "5"));
+        Assert.Contains("redis_version:", await CliAsync(cluster.RespPort(), "INFO"), StringComparison.Ordinal);
         Assert.Equal(
             "k\nn",
-            string.Join('\n', (await CliAsync(cluster.Port(), "--scan")).Split('\n').Order(StringComparer.Ordinal))
+            string.Join('\n', (await CliAsync(cluster.RespPort(), "--scan")).Split('\n').Order(StringComparer.Ordinal))
         );
-        Assert.Contains("1) \"node\"", await CliAsync(cluster.Port(), "--no-raw", "FIRECLOUD.NODES"), StringComparison.Ordinal);
+        Assert.Contains("1) \"node\"", await CliAsync(cluster.RespPort(), "--no-raw", "FIRECLOUD.NODES"), StringComparison.Ordinal);
     }
 
     [Fact]
     public async Task Redis_benchmark_runs_to_its_end()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         var run = await Command.RunAsync(
             Command.Program(
                 "redis-benchmark",
                 "-p",
-                Text(cluster.Port()),
+                Text(cluster.RespPort()),
                 "-t",
                 "set,get,incr,mset",
                 "-c",
@@ -53,7 +53,7 @@ public sealed class RespClientsTests
     [Fact]
     public async Task StackExchange_Redis_uses_all_nodes_and_outlives_one()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         var options = new ConfigurationOptions
         {
             AbortOnConnectFail = false,
@@ -62,7 +62,7 @@ public sealed class RespClientsTests
             ConnectRetry = 5,
         };
         for (var node = 0; node < 4; node++)
-            options.EndPoints.Add("127.0.0.1", cluster.Port(node));
+            options.EndPoints.Add("127.0.0.1", cluster.RespPort(node));
         await using var redis = await ConnectionMultiplexer.ConnectAsync(options);
         Assert.All(redis.GetServers(), s => Assert.True(s.IsConnected, $"{s.EndPoint}"));
         var database = redis.GetDatabase();
@@ -83,7 +83,7 @@ public sealed class RespClientsTests
 
         // The node that the client has chosen for its writes goes.
         var used = ((System.Net.IPEndPoint)(await database.IdentifyEndpointAsync("k"))!).Port;
-        await cluster.CrashAsync(Enumerable.Range(0, 4).Single(n => cluster.Port(n) == used));
+        await cluster.CrashAsync(Enumerable.Range(0, 4).Single(n => cluster.RespPort(n) == used));
         for (var end = DateTime.UtcNow.AddSeconds(60); ; await Task.Delay(50))
         {
             try

@@ -11,8 +11,8 @@ public sealed class RespLoadTests(ITestOutputHelper output)
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
-        await using var cluster = await RespCluster.StartAsync();
-        var load = new PipelinedLoad(node => cluster.IsUp(node) ? cluster.Port(node) : 0, 4, seed);
+        await using var cluster = await TestCluster.StartWithRespAsync();
+        var load = new PipelinedLoad(node => cluster.IsUp(node) ? cluster.RespPort(node) : 0, 4, seed);
         output.WriteLine(
             await load.RunAsync(async () =>
             {

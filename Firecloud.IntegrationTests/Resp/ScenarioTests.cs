@@ -10,8 +10,8 @@ public sealed class ScenarioTests
     [InlineData(3)]
     public async Task Firecloud_answers_as_the_scenario_says(int protocol)
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
-        AssertNone(await Scenario.PlayAsync(cluster.Port(), protocol, isRedis: false));
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        AssertNone(await Scenario.PlayAsync(cluster.RespPort(), protocol, isRedis: false));
     }
 
     [Theory]

@@ -3,7 +3,6 @@ using System.Diagnostics;
 using System.Net;
 using System.Security.Cryptography;
 using System.Text.RegularExpressions;
-using Firecloud.Client;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
@@ -29,51 +28,37 @@ public sealed partial class OtlpTests : IDisposable
     [Fact]
     public async Task A_collector_hears_of_the_node_and_one_trace_leads_from_the_client_to_the_replicas()
     {
-        string[] addresses = [.. FreePorts.Udp(2).Select(p => $"127.0.0.1:{p}")];
-        var nodes = new List<ServerProcess>();
-        try
+        var environment = new Dictionary<string, string>
         {
-            foreach (var node in new[] { 0, 1 })
-            {
-                var info = Command.Host();
-                info.Environment["FIRECLOUD__NODE"] = $"{node}";
-                info.Environment["FIRECLOUD__MEMBERS"] = string.Join(',', addresses);
-                info.Environment["FIRECLOUD__VOTES"] = "1,1";
-                info.Environment["FIRECLOUD__STORAGE__KIND"] = "memory";
-                info.Environment["FIRECLOUD__HTTP__LISTEN"] = "127.0.0.1:0";
-                info.Environment["OTEL_EXPORTER_OTLP_ENDPOINT"] = _url;
-                info.Environment["OTEL_EXPORTER_OTLP_PROTOCOL"] = "http/protobuf";
-                info.Environment["OTEL_METRIC_EXPORT_INTERVAL"] = "300";
-                info.Environment["OTEL_BSP_SCHEDULE_DELAY"] = "300";
-                nodes.Add(ServerProcess.Start(info));
-            }
-            await UntilAsync(() => nodes.All(n => n.Log.Contains("Page, metrics", StringComparison.Ordinal)));
-            await using var client = await FirecloudClient.ConnectAsync(addresses);
-            Assert.True((await client.PutAsync("k", "v")).IsDone);
+            ["FIRECLOUD__HTTP__LISTEN"] = "127.0.0.1:0",
+            ["OTEL_EXPORTER_OTLP_ENDPOINT"] = _url,
+            ["OTEL_EXPORTER_OTLP_PROTOCOL"] = "http/protobuf",
+            ["OTEL_METRIC_EXPORT_INTERVAL"] = "300",
+            ["OTEL_BSP_SCHEDULE_DELAY"] = "300",
+        };
+        await using var cluster = await ProcessCluster.StartAsync(
+            new ProcessClusterOptions { Votes = [1, 1], WrapCommand = (_, command) => command.WithEnvironment(environment) }
+        );
+        await UntilAsync(() => cluster.Node(0).Log.Contains("Page, metrics", StringComparison.Ordinal));
+        Assert.True((await cluster.Client.PutAsync("k", "v")).IsDone);
 
-            using var http = new HttpClient();
-            var page = PageAddress().Match(nodes[0].Log).Value;
-            var trace = Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(16));
-            // Some keys are this node's own, others the other's.
-            for (var key = 0; key < 10; key++)
-            {
-                using var request = new HttpRequestMessage(HttpMethod.Put, $"{page}/api/v1/keys/k{key}");
-                request.Content = new StringContent("v");
-                request.Headers.Add("X-Firecloud", "1");
-                request.Headers.Add("traceparent", $"00-{trace}-00000000000000c1-01");
-                Assert.Equal(HttpStatusCode.OK, (await http.SendAsync(request)).StatusCode);
-            }
-            string[] way = ["00000000000000c1", OfHttp, "Put", "gateway Put", "owner Put", "replica Accept"];
-            await UntilAsync(() => Ways(trace).Any(way.SequenceEqual));
-            await UntilAsync(() =>
-                _received.Any(r => r.Path == "/v1/metrics" && r.Body.AsSpan().IndexOf("firecloud.votes.reachable"u8) >= 0)
-            );
-        }
-        finally
+        using var http = new HttpClient();
+        var page = PageAddress().Match(cluster.Node(0).Log).Value;
+        var trace = Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(16));
+        // Some keys are this node's own, others the other's.
+        for (var key = 0; key < 10; key++)
         {
-            foreach (var node in nodes)
-                await node.DisposeAsync();
+            using var request = new HttpRequestMessage(HttpMethod.Put, $"{page}/api/v1/keys/k{key}");
+            request.Content = new StringContent("v");
+            request.Headers.Add("X-Firecloud", "1");
+            request.Headers.Add("traceparent", $"00-{trace}-00000000000000c1-01");
+            Assert.Equal(HttpStatusCode.OK, (await http.SendAsync(request)).StatusCode);
         }
+        string[] way = ["00000000000000c1", OfHttp, "Put", "gateway Put", "owner Put", "replica Accept"];
+        await UntilAsync(() => Ways(trace).Any(way.SequenceEqual));
+        await UntilAsync(() =>
+            _received.Any(r => r.Path == "/v1/metrics" && r.Body.AsSpan().IndexOf("firecloud.votes.reachable"u8) >= 0)
+        );
     }
 
     // From the client's id down to each span, by names.

@@ -20,16 +20,16 @@ public sealed class WebNodes : IAsyncLifetime
     public async Task InitializeAsync()
     {
         Cluster = await TestCluster.StartAsync(settings: "firecloud.http.listen = \"127.0.0.1:0\"", onDisk: true, spares: 1);
-        Server = await WebServer.StartAsync(Cluster.System(0), Cluster.Node(0));
+        Server = await Cluster.StartWebServerAsync(0);
         Browser = new HttpClient { BaseAddress = new Uri($"http://{Server.Address}") };
         Browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
     }
 
     public async Task DisposeAsync()
     {
-        Browser.Dispose();
-        await Server.DisposeAsync();
-        await Cluster.DisposeAsync();
+        Browser?.Dispose();
+        if (Cluster is not null)
+            await Cluster.DisposeAsync();
     }
 
     internal async Task<(HttpStatusCode Code, string Text)> GetAsync(string path)

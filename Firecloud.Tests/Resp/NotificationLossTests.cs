@@ -5,7 +5,6 @@ using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.Host.Resp;
-using Firecloud.Host.Web;
 using Firecloud.Tests.Cluster;
 using Microsoft.Extensions.Caching.Memory;
 using Xunit;
@@ -21,18 +20,18 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task Notification_channels_deliver_the_change_or_signal_a_gap_or_close_when_their_node_is_partitioned()
     {
-        await using var cluster = await RespCluster.StartAsync("", Http, [1, 1, 1]);
-        await using var web = await WebServer.StartAsync(cluster.Nodes.System(1), cluster.Nodes.Node(1));
-        await using var local = FirecloudClient.For(cluster.Nodes.System(1));
-        await using var writer = FirecloudClient.For(cluster.Nodes.System(0));
+        await using var cluster = await TestCluster.StartWithRespAsync("", Http, [1, 1, 1]);
+        var web = await cluster.StartWebServerAsync(1);
+        await using var local = FirecloudClient.For(cluster.System(1));
+        await using var writer = FirecloudClient.For(cluster.System(0));
         await using (var subscriber = await OpenAsync(cluster, 2, "SUBSCRIBE", "__keyspace@0__:short"))
         {
-            await cluster.Nodes.CutAsync([1], [0, 2]);
+            await cluster.CutAsync([1], [0, 2]);
             Assert.True((await writer.PutAsync("short", "v", timeout: Timeout)).IsDone);
-            await cluster.Nodes.CutAsync([1], [0, 2], heal: true);
+            await cluster.CutAsync([1], [0, 2], heal: true);
             Assert.Matches("^(closed|.*:short\", \"set\"])$", await ObserveAsync(subscriber.ReadAsync()));
         }
-        await cluster.Nodes.UntilAsync(1, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+        await cluster.UntilAsync(1, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
         await using RespTestClient keyspace = await OpenAsync(cluster, 2, "SUBSCRIBE", "__keyspace@0__:k"),
             keyevent = await OpenAsync(cluster, 3, "SUBSCRIBE", "__keyevent@0__:set"),
             pattern = await OpenAsync(cluster, 2, "PSUBSCRIBE", "__keyspace@0__:k*"),
@@ -51,7 +50,7 @@ public sealed class NotificationLossTests
         evicted = CacheEntry(memory);
         var next = library.MoveNextAsync().AsTask();
 
-        await cluster.Nodes.CutAsync([1], [0, 2]);
+        await cluster.CutAsync([1], [0, 2]);
         Assert.True((await writer.PutAsync("k", "v", timeout: Timeout)).IsDone);
         var observed = await Task.WhenAll(
             ObserveAsync(keyspace.ReadAsync()),
@@ -63,7 +62,7 @@ public sealed class NotificationLossTests
             ObserveAsync(LastEventAsync()),
             ObserveAsync(EvictedAsync())
         );
-        await cluster.Nodes.CutAsync([1], [0, 2], heal: true);
+        await cluster.CutAsync([1], [0, 2], heal: true);
         Assert.True(await next.WaitAsync(Timeout));
         Assert.Equal(
             "closed closed closed [\"firecloud.watch\", \"gap\"] [\"invalidate\", nil] [\"invalidate\", nil] event: error evicted",
@@ -85,7 +84,7 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task FIRECLOUD_WATCH_keeps_the_previous_watch_when_a_new_one_is_refused()
     {
-        await using var cluster = await RespCluster.StartAsync("", 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 1);
         var (clients, number) = (new List<RespTestClient>(), 0);
         await using var watch = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH", "first:"]);
         foreach (var count in new[] { 64, 64, 64, 63 })
@@ -104,7 +103,7 @@ public sealed class NotificationLossTests
     public async Task Subscription_commands_are_refused_when_they_could_never_deliver_a_notification()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
-        await using var cluster = await RespCluster.StartAsync($"users = [\"bob {hash} read app:\"]", Http, [1]);
+        await using var cluster = await TestCluster.StartWithRespAsync($"users = [\"bob {hash} read app:\"]", Http, [1]);
         await using var client = await cluster.ConnectAsync();
         await client.AskAsync("HELLO", "3", "AUTH", "bob", "sesame");
         var responses = await client.PipelineAsync(
@@ -122,7 +121,7 @@ public sealed class NotificationLossTests
             "-ERR -ERR -ERR -NOPERM -NOPERM -NOPERM -NOPERM [\"psubscribe\", +OK",
             string.Join(' ', responses.Select(r => r.Split(' ')[0]))
         );
-        await using var web = await WebServer.StartAsync(cluster.Nodes.System(0), cluster.Nodes.Node(0));
+        var web = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient();
         http.DefaultRequestHeaders.Authorization = new("Basic", Convert.ToBase64String("bob:sesame"u8));
         using var response = await http.GetAsync(
@@ -136,9 +135,9 @@ public sealed class NotificationLossTests
     public async Task FIRECLOUD_WATCH_delivers_every_key_or_closes_the_connection_when_the_client_is_slow()
     {
         const int keys = 300;
-        await using var cluster = await RespCluster.StartAsync("", 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 1);
         await using var slow = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH"]);
-        await using var writer = FirecloudClient.For(cluster.Nodes.System(0));
+        await using var writer = FirecloudClient.For(cluster.System(0));
         var value = new string('x', 100_000);
         for (var i = 0; i < keys; i++)
             Assert.True((await writer.PutAsync($"{i}", value)).IsDone);
@@ -154,7 +153,7 @@ public sealed class NotificationLossTests
     public async Task HTTP_watch_repeats_a_gap_on_resume_and_sends_a_keep_alive_when_idle()
     {
         await using var cluster = await TestCluster.StartAsync([1], Http);
-        await using var web = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        var web = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { Timeout = Timeout };
         var unknown = Firecloud.Protocol.Wire.WatchTokens.Print(new([new(0, 1, 0)]));
         var gap = await ReadAsync($"after={unknown}", 2);
@@ -201,10 +200,10 @@ public sealed class NotificationLossTests
         watches.Leave(follower);
     }
 
-    private static Task<RespTestClient> OpenAsync(RespCluster cluster, int protocol, params string[] command) =>
+    private static Task<RespTestClient> OpenAsync(TestCluster cluster, int protocol, params string[] command) =>
         OpenAsync(cluster, protocol, 1, command);
 
-    private static async Task<RespTestClient> OpenAsync(RespCluster cluster, int protocol, int node, string[] command)
+    private static async Task<RespTestClient> OpenAsync(TestCluster cluster, int protocol, int node, string[] command)
     {
         var client = await cluster.ConnectAsync(node, protocol);
         Assert.Matches("^(\\+OK|\\[\"p?subscribe)", await client.AskAsync(command));

@@ -21,18 +21,18 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task A_write_that_nobody_can_know_of_is_unknown()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync(3);
         for (var round = 0; ; round++)
         {
             Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
             // What node 3 sends arrives, but nothing comes back: its write is done, and it never hears of it. If it notices
             // before it has sent the write, that is certainly not done, and it begins again.
-            await Task.WhenAll(new[] { 0, 1, 2 }.Select(other => cluster.Nodes.FaultAsync(other, 3, LinkFault.Cut)));
+            await Task.WhenAll(new[] { 0, 1, 2 }.Select(other => cluster.FaultAsync(other, 3, LinkFault.Cut)));
             var answer = await client.AskAsync("SET", "k", $"{round}");
             output.WriteLine(answer);
-            await Task.WhenAll(new[] { 0, 1, 2 }.Select(other => cluster.Nodes.FaultAsync(other, 3, null)));
-            await cluster.Nodes.UntilAsync(3, s => s.Serving);
+            await Task.WhenAll(new[] { 0, 1, 2 }.Select(other => cluster.FaultAsync(other, 3, null)));
+            await cluster.UntilAsync(3, s => s.Serving);
             if (answer.StartsWith("-UNKNOWN SET may have been done: ", StringComparison.Ordinal))
             {
                 Assert.Contains(await client.AskAsync("GET", "k"), new[] { "\"v\"", $"\"{round}\"" });
@@ -47,7 +47,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task What_is_done_in_part_says_so()
     {
-        await using var cluster = await RespCluster.StartAsync("", "firecloud.gateway.max-pending = 8", [2, 1]);
+        await using var cluster = await TestCluster.StartWithRespAsync("", "firecloud.gateway.max-pending = 8", [2, 1]);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
         var pairs = Enumerable.Range(0, 20).SelectMany(i => new[] { $"k{i}", "v" }).ToArray();
@@ -71,7 +71,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Commands_that_copy_or_modify_a_value_keep_its_sliding_expiration()
     {
-        await using var cluster = await RespCluster.StartAsync("", 1, 1, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 1, 1, 1);
         await using var client = await cluster.ConnectAsync();
         var sliding = Operation.Put("1"u8.ToArray()) with { ExpiresAt = 600_000, ExpiresFromNow = true, IsLease = true };
         var renew = Operation.Of(new Update { Change = UpdateChange.Keep, Expiry = ExpiryRule.Renew });
@@ -88,12 +88,12 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         var dropped = new List<string>();
         foreach (var (commands, key) in cases)
         {
-            Assert.Equal(ResultKind.Done, (await cluster.Nodes.RunAsync(0, "k", sliding)).Kind);
+            Assert.Equal(ResultKind.Done, (await cluster.RunAsync(0, "k", sliding)).Kind);
             foreach (var command in commands.Split(", "))
                 Assert.DoesNotMatch("^-", await client.AskAsync(command.Split(' ')));
             // Check that the command kept the sliding expiration by renewing the key. A renewal is applied only to a value that
             // has a sliding expiration.
-            if ((await cluster.Nodes.RunAsync(0, key, renew)).Outcome != Outcome.Applied)
+            if ((await cluster.RunAsync(0, key, renew)).Outcome != Outcome.Applied)
                 dropped.Add(commands);
         }
         Assert.Empty(dropped);
@@ -102,7 +102,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Tokens_of_a_lock_only_grow_whoever_takes_it_and_however_it_ends()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         var last = "";
         for (var round = 0; round < 12; round++)
         {
@@ -162,7 +162,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Of_many_that_want_a_lock_one_has_it_at_a_time()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         var (inside, taken) = (0, 0);
         await Task.WhenAll(
             Enumerable
@@ -193,13 +193,13 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
         var users = $"audit = {audit}, users = [\"default {hash} admin\", \"reader {hash} read\"]";
-        await using var cluster = await RespCluster.StartAsync(
+        await using var cluster = await TestCluster.StartWithRespAsync(
             users,
             "akka.loglevel = INFO\nakka.stdout-loglevel = OFF\nakka.loggers = []",
             [2, 1]
         );
-        using var inbox = Inbox.Create(cluster.Nodes.System(0));
-        cluster.Nodes.System(0).EventStream.Subscribe(inbox.Receiver, typeof(Info));
+        using var inbox = Inbox.Create(cluster.System(0));
+        cluster.System(0).EventStream.Subscribe(inbox.Receiver, typeof(Info));
         await using var client = await cluster.ConnectAsync();
         await client.AskAsync("AUTH", "wrong secret");
         await client.AskAsync("AUTH", "reader", "open sesame");
@@ -216,7 +216,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         Assert.Equal(":0", await client.AskAsync("CLIENT", "KILL", "ID", "999999"));
         Assert.Contains("cmd=client", await client.AskAsync("client", "list"), StringComparison.Ordinal);
         await client.AskAsync("CLIENT", "SETNAME", "one");
-        cluster.Server(0).Log.Info("the end");
+        cluster.Resp(0).Log.Info("the end");
 
         var lines = new List<string>();
         while (inbox.Receive(TimeSpan.FromSeconds(20)) is Info line && $"{line.Message}" is var text && text != "the end")
@@ -255,7 +255,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Strangers_are_sent_away_with_what_to_set()
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         var (toServer, toClient) = (new Pipe(), new Pipe());
         await using var stranger = new DefaultConnectionContext
         {
@@ -263,14 +263,14 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
             Transport = new Ends(toServer.Reader, toClient.Writer),
         };
         await toServer.Writer.WriteAsync("PING\r\n"u8.ToArray());
-        await cluster.Server(0).EnterAsync(stranger, cluster.Server(0).ServeAsync);
+        await cluster.Resp(0).EnterAsync(stranger, cluster.Resp(0).ServeAsync);
         var answer = await toClient.Reader.ReadAsync();
         var text = Encoding.UTF8.GetString(answer.Buffer.FirstSpan);
         Assert.StartsWith("-DENIED Firecloud is in protected mode", text, StringComparison.Ordinal);
         Assert.Contains("firecloud.resp.users", text, StringComparison.Ordinal);
         Assert.EndsWith("\r\n", text, StringComparison.Ordinal);
-        Assert.Equal(1, cluster.Server(0).Counters.Rejected);
-        Assert.Equal(0, cluster.Server(0).ClientCount);
+        Assert.Equal(1, cluster.Resp(0).Counters.Rejected);
+        Assert.Equal(0, cluster.Resp(0).ClientCount);
     }
 
     private sealed record Ends(PipeReader Input, PipeWriter Output) : IDuplexPipe;

@@ -34,7 +34,7 @@ public sealed class RespBoundsTests
     [Fact]
     public async Task To_delete_large_values_brings_none_of_them_and_commands_are_described_some_at_a_time()
     {
-        await using var cluster = await RespCluster.StartAsync("max-output = 1 MiB", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("max-output = 1 MiB", 2, 1);
         await using var client = await cluster.ConnectAsync();
         var keys = Enumerable.Range(0, 4).Select(i => $"k{i}").ToArray();
         foreach (var key in keys)

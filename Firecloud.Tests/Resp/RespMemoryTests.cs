@@ -95,7 +95,7 @@ public sealed class RespMemoryTests
     {
         const int connections = 40,
             bytes = 4_000_000;
-        await using var cluster = await RespCluster.StartAsync("memory = 8 MiB", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("memory = 8 MiB", 2, 1);
         await using var honest = await cluster.ConnectAsync();
         var set = RespClient.Bytes("SET"u8.ToArray(), "k"u8.ToArray(), new byte[1_000_000]);
         await honest.SendAsync(set[..500_000]);
@@ -109,7 +109,7 @@ public sealed class RespMemoryTests
                 await TrySendAsync(greedy[^1], half);
             }
             // Two of them and the honest one would be more than 8 MiB.
-            await UntilAsync(() => cluster.Server(0).ClientCount == 2, "clients hold no more than they may");
+            await UntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients hold no more than they may");
             await UntilAsync(() => greedy.Any(g => g.Socket.Available > 0), "they are told why");
             Assert.StartsWith(
                 "-BUSY All clients together hold more than firecloud.resp.memory allows",
@@ -131,14 +131,14 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await UntilAsync(() => cluster.Server(0).Memory.Bytes == 0, "who has gone holds nothing");
+        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "who has gone holds nothing");
     }
 
     // Each asks for 16 MB and takes none of it.
     [Fact]
     public async Task A_client_is_served_while_another_takes_no_answers()
     {
-        await using var cluster = await RespCluster.StartAsync("memory = 40 MiB, output-timeout = 600 s", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("memory = 40 MiB, output-timeout = 600 s", 2, 1);
         await using var honest = await cluster.ConnectAsync();
         Assert.Equal("+OK", await honest.AskAsync("SET", "k", new string('x', 1_000_000)));
         var ask = RespClient.Bytes([.. Enumerable.Range(0, 17).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())]);
@@ -152,9 +152,9 @@ public sealed class RespMemoryTests
                 await greedy[^1].SendAsync(ask);
             }
             await UntilAsync(
-                () => cluster.Server(0).Counters.Evicted >= 10 && cluster.Server(0).ClientCount <= 3,
+                () => cluster.Resp(0).Counters.Evicted >= 10 && cluster.Resp(0).ClientCount <= 3,
                 () =>
-                    $"clients hold no more than they may: {cluster.Server(0).Counters.Evicted} evicted, {cluster.Server(0).ClientCount} there, {cluster.Server(0).Memory.Bytes} B"
+                    $"clients hold no more than they may: {cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} there, {cluster.Resp(0).Memory.Bytes} B"
             );
             Assert.Equal(1_000_002, (await honest.AskAsync("GET", "k")).Length);
         }
@@ -163,7 +163,7 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await UntilAsync(() => cluster.Server(0).Memory.Bytes == 0, "who has gone holds nothing");
+        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "who has gone holds nothing");
     }
 
     /// <summary>A client of no connection.</summary>

@@ -10,7 +10,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
     [Fact]
     public async Task A_pipeline_is_answered_in_order_and_sees_its_own_writes()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         // At a node that does not own the keys: its gets don't go by the owner.
         await using var client = await cluster.ConnectAsync(node: 2);
         for (var round = 0; round < 20; round++)
@@ -59,7 +59,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
     [Fact]
     public async Task A_pipeline_on_few_keys_answers_as_one_command_after_the_other_would()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
@@ -87,19 +87,19 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
             Assert.Equal(expected, await client.PipelineAsync([.. commands]));
         }
         // What comes in one read is one put, and one get; the system may cut it into a few.
-        var taken = cluster.Nodes.Node(2).Counters.RequestsTaken;
+        var taken = cluster.Node(2).Counters.RequestsTaken;
         await client.PipelineAsync([
             .. Enumerable.Range(0, 100).Select(i => new[] { "SET", "k", $"{i}" }),
             .. Enumerable.Repeat(new[] { "GET", "k" }, 100),
         ]);
-        Assert.InRange(cluster.Nodes.Node(2).Counters.RequestsTaken - taken, 2, 50);
+        Assert.InRange(cluster.Node(2).Counters.RequestsTaken - taken, 2, 50);
     }
 
     // Increments side by side are one, but for those that leave the range of numbers.
     [Fact]
     public async Task A_pipeline_of_increments_answers_as_one_after_the_other_would()
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
@@ -128,9 +128,9 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
         Assert.Equal("+OK", await client.AskAsync("SET", "n", "no number"));
         var answers = await client.PipelineAsync(["INCR", "n"], ["INCR", "n"], ["GET", "n"]);
         Assert.Equal(["-ERR value is not an integer or out of range", answers[0], "\"no number\""], answers);
-        var taken = cluster.Nodes.Node(1).Counters.RequestsTaken;
+        var taken = cluster.Node(1).Counters.RequestsTaken;
         await client.PipelineAsync([.. Enumerable.Repeat(new[] { "INCR", "k" }, 1000)]);
         Assert.Equal(":1001", await client.AskAsync("INCR", "k"));
-        Assert.InRange(cluster.Nodes.Node(1).Counters.RequestsTaken - taken, 2, 100);
+        Assert.InRange(cluster.Node(1).Counters.RequestsTaken - taken, 2, 100);
     }
 }

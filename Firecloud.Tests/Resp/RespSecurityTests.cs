@@ -17,7 +17,7 @@ public sealed class RespSecurityTests
                 "app's own"
             )} write app: shared:"]
             """;
-        await using var cluster = await RespCluster.StartAsync(users, 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync(users, 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("GET", "k"));
         Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("PING"));
@@ -66,7 +66,7 @@ public sealed class RespSecurityTests
     [Fact]
     public async Task A_long_command_of_a_stranger_is_not_read()
     {
-        await using var cluster = await RespCluster.StartAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
         await using var client = await cluster.ConnectAsync();
         await client.SendAsync(Encoding.ASCII.GetBytes("*2\r\n$4\r\nAUTH\r\n$20000\r\n"));
         Assert.Equal("-ERR Protocol error: unauthenticated bulk length", await client.ReadAsync());
@@ -76,23 +76,23 @@ public sealed class RespSecurityTests
     [Fact]
     public async Task Protected_mode_serves_this_machine_only()
     {
-        await using (var open = await RespCluster.StartAsync("", 2, 1))
+        await using (var open = await TestCluster.StartWithRespAsync("", 2, 1))
         {
-            Assert.False(open.Server(0).TakesStrangers);
-            Assert.StartsWith("DENIED ", open.Server(0).WhyNot(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
-            Assert.Null(open.Server(0).WhyNot(IPAddress.Loopback));
+            Assert.False(open.Resp(0).TakesStrangers);
+            Assert.StartsWith("DENIED ", open.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
+            Assert.Null(open.Resp(0).WhyNot(IPAddress.Loopback));
         }
-        await using var off = await RespCluster.StartAsync("protected-mode = off", 2, 1);
-        Assert.Null(off.Server(0).WhyNot(IPAddress.Parse("192.0.2.1")));
-        await using var users = await RespCluster.StartAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
-        Assert.Null(users.Server(0).WhyNot(IPAddress.Parse("192.0.2.1")));
+        await using var off = await TestCluster.StartWithRespAsync("protected-mode = off", 2, 1);
+        Assert.Null(off.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")));
+        await using var users = await TestCluster.StartWithRespAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
+        Assert.Null(users.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")));
         // Configuring users allows remote clients to connect, but anonymous access remains limited to local clients.
-        await using var both = await RespCluster.StartAsync(
+        await using var both = await TestCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
             "firecloud.anonymous-access = read",
             [1]
         );
-        Assert.Null(both.Server(0).AnonymousFor(IPAddress.Parse("192.0.2.1")));
+        Assert.Null(both.Resp(0).AnonymousFor(IPAddress.Parse("192.0.2.1")));
         await using var local = await both.ConnectAsync();
         var replies = await local.PipelineAsync(
             ["AUTH", "open sesame"],

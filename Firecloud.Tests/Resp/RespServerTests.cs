@@ -14,7 +14,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task More_commands_than_max_pipeline_are_served_part_by_part()
     {
-        await using var cluster = await RespCluster.StartAsync("max-pipeline = 8", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("max-pipeline = 8", 2, 1);
         await using var client = await cluster.ConnectAsync();
         var answers = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "SET", $"k{i}", $"{i}" })]);
         Assert.All(answers, a => Assert.Equal("+OK", a));
@@ -34,7 +34,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task What_one_node_writes_every_other_reads()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         await using var first = await cluster.ConnectAsync(0);
         await using var last = await cluster.ConnectAsync(3, protocol: 3);
         for (var i = 0; i < 50; i++)
@@ -47,7 +47,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Scan_finds_every_key_once_whichever_node_goes_on()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync();
         var keys = Enumerable.Range(0, 400).Select(i => $"\"k{i}\"").ToHashSet();
         await client.PipelineAsync([.. Enumerable.Range(0, 400).Select(i => new[] { "SET", $"k{i}", "v" })]);
@@ -77,11 +77,11 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Without_a_quorum_the_errors_say_so_and_connections_go_on()
     {
-        await using var cluster = await RespCluster.StartAsync();
+        await using var cluster = await TestCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync(3);
         Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
-        await cluster.Nodes.CutAsync([3], [0, 1, 2]);
-        await cluster.Nodes.UntilAsync(3, s => !s.Serving);
+        await cluster.CutAsync([3], [0, 1, 2]);
+        await cluster.UntilAsync(3, s => !s.Serving);
         foreach (
             var command in new[]
             {
@@ -105,15 +105,15 @@ public sealed class RespServerTests(ITestOutputHelper output)
             Assert.Contains("1 of 3 votes needed", answer, StringComparison.Ordinal);
         }
         Assert.Equal("+PONG", await client.AskAsync("PING"));
-        await cluster.Nodes.CutAsync([3], [0, 1, 2], heal: true);
-        await cluster.Nodes.UntilAsync(3, s => s.Serving);
+        await cluster.CutAsync([3], [0, 1, 2], heal: true);
+        await cluster.UntilAsync(3, s => s.Serving);
         Assert.Equal("\"v\"", await client.AskAsync("GET", "k"));
     }
 
     [Fact]
     public async Task Limits_end_the_connections_that_break_them()
     {
-        await using var cluster = await RespCluster.StartAsync(
+        await using var cluster = await TestCluster.StartWithRespAsync(
             "max-clients = 3, max-query-buffer = 1 MiB, max-output = 1 MiB",
             2,
             1
@@ -140,14 +140,14 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task A_client_that_takes_no_answers_is_cut_off()
     {
-        await using var cluster = await RespCluster.StartAsync("output-timeout = 300 ms", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("output-timeout = 300 ms", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", new string('x', 1_000_000)));
         await using var slow = await cluster.ConnectAsync();
         slow.Socket.ReceiveBufferSize = 4096;
         var gets = Enumerable.Repeat(RespClient.Bytes("GET"u8.ToArray(), "k"u8.ToArray()), 40).SelectMany(b => b).ToArray();
         await slow.SendAsync(gets);
-        for (var end = DateTime.UtcNow.AddSeconds(30); cluster.Server(0).ClientCount > 1; await Task.Delay(20))
+        for (var end = DateTime.UtcNow.AddSeconds(30); cluster.Resp(0).ClientCount > 1; await Task.Delay(20))
         {
             Assert.True(DateTime.UtcNow < end, "The slow client is still there.");
         }
@@ -160,11 +160,11 @@ public sealed class RespServerTests(ITestOutputHelper output)
     {
         const int values = 12,
             bytes = 1_000_000;
-        await using var cluster = await RespCluster.StartAsync("output-timeout = 1 s", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("output-timeout = 1 s", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", new string('x', bytes)));
         using var slow = new TcpClient { ReceiveBufferSize = 64 * 1024 };
-        await slow.ConnectAsync(IPAddress.Loopback, cluster.Port());
+        await slow.ConnectAsync(IPAddress.Loopback, cluster.RespPort());
         await slow.Client.SendAsync(
             RespClient.Bytes([.. Enumerable.Range(0, values + 1).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())])
         );
@@ -185,7 +185,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task A_value_that_is_too_long_for_the_store_is_refused_and_the_connection_goes_on()
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         var answers = await client.PipelineAsync(
             ["SET", "k", new string('x', (1 << 20) + 1)],
@@ -205,7 +205,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Nobody_empties_the_store_unless_a_setting_allows_it()
     {
-        await using var cluster = await RespCluster.StartAsync("allow-flushall = off", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("allow-flushall = off", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
         foreach (var name in new[] { "FLUSHALL", "FLUSHDB" })
@@ -221,7 +221,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task A_client_that_sends_nothing_is_cut_off_where_that_is_set()
     {
-        await using var cluster = await RespCluster.StartAsync("idle-timeout = 200 ms", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("idle-timeout = 200 ms", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await client.AskAsync("PING"));
         Assert.Null(await client.ReadAsync());
@@ -232,7 +232,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [InlineData("FIRECLOUD.WATCH", "k")]
     public async Task Idle_timeout_does_not_close_a_connection_that_waits_for_notifications(string command, string argument)
     {
-        await using var cluster = await RespCluster.StartAsync("idle-timeout = 1 s", 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("idle-timeout = 1 s", 1);
         await using var subscriber = await cluster.ConnectAsync(0, 3);
         Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.AskAsync(command, argument));
         await using var idle = await cluster.ConnectAsync();
@@ -246,10 +246,10 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task The_system_looks_after_clients_that_vanish()
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await client.AskAsync("PING"));
-        var (server, own) = ($":{cluster.Port():X4}", $":{((IPEndPoint)client.Socket.LocalEndPoint!).Port:X4}");
+        var (server, own) = ($":{cluster.RespPort():X4}", $":{((IPEndPoint)client.Socket.LocalEndPoint!).Port:X4}");
         for (var end = DateTime.UtcNow.AddSeconds(30); !await IsWatchedAsync(); await Task.Delay(20))
             Assert.True(DateTime.UtcNow < end, "TCP keepalive is off.");
 
@@ -286,7 +286,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Clients_see_and_end_each_other()
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         await using var other = await cluster.ConnectAsync(protocol: 3);
         Assert.Equal("+OK", await other.AskAsync("CLIENT", "SETNAME", "other"));
@@ -311,7 +311,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Whatever_comes_the_server_goes_on()
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
@@ -346,7 +346,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Refused_families_say_what_to_use_instead()
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         foreach (var (_, instead, names) in RefusedCommands.Families)
         {
@@ -363,7 +363,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [InlineData("GET / HTTP/1.1\r\nX: y\r\n\r\nSET k stolen\r\n")]
     public async Task Who_speaks_HTTP_is_cut_off_before_anything_runs(string request)
     {
-        await using var cluster = await RespCluster.StartAsync("", 2, 1);
+        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
         await using var browser = await cluster.ConnectAsync();
         await browser.SendAsync(Encoding.ASCII.GetBytes(request));
         Assert.Null(await browser.ReadAsync());

@@ -5,7 +5,6 @@ using System.Security.Cryptography.X509Certificates;
 using Akka.Configuration;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Resp;
-using Firecloud.Host.Web;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -33,8 +32,8 @@ public sealed class RespTlsTests : IDisposable
     [Fact]
     public async Task Only_clients_of_the_authority_get_in_and_are_no_administrators()
     {
-        await using var cluster = await RespCluster.StartAsync(await TlsAsync(), AnonymousWrite, [2, 1]);
-        Assert.True(cluster.Server(0).TakesStrangers);
+        await using var cluster = await TestCluster.StartWithRespAsync(await TlsAsync(), AnonymousWrite, [2, 1]);
+        Assert.True(cluster.Resp(0).TakesStrangers);
         using var known = Signed(_authority, "client");
         using var forClients = Signed(_authority, "client", ForClients);
         foreach (var own in new[] { known, forClients })
@@ -66,7 +65,7 @@ public sealed class RespTlsTests : IDisposable
         using var known = Signed(_authority, "client");
         using var lost = Signed(_authority, "lost");
         await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
-        await using var cluster = await RespCluster.StartAsync(
+        await using var cluster = await TestCluster.StartWithRespAsync(
             await TlsAsync($"client-crl = \"{RevokedFile}\""),
             AnonymousWrite,
             [2, 1]
@@ -91,7 +90,7 @@ public sealed class RespTlsTests : IDisposable
     public async Task A_certificate_can_stand_for_a_user_and_the_right_admin_takes_the_password()
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000);
-        await using var cluster = await RespCluster.StartAsync(
+        await using var cluster = await TestCluster.StartWithRespAsync(
             $"{await TlsAsync("subject-is-user = on")}\nusers = [\"boss {hash} admin\", \"app {hash} write app:\"]",
             2,
             1
@@ -134,12 +133,12 @@ public sealed class RespTlsTests : IDisposable
         // update although the link's own timestamp does not change.
         var link = File.CreateSymbolicLink(Path.Combine(_folder, "link.pem"), RevokedFile).FullName;
         var tls = await TlsAsync($"client-crl = \"{link}\", subject-is-user = on");
-        await using var cluster = await RespCluster.StartAsync(
+        await using var cluster = await TestCluster.StartWithRespAsync(
             $"{tls}\nusers = [\"app {PasswordHash.Create("open sesame"u8.ToArray(), 1000)} read\"]",
             "firecloud.http.listen = \"127.0.0.1:0\"",
             [1]
         );
-        await using var web = await WebServer.StartAsync(cluster.Nodes.System(0), cluster.Nodes.Node(0));
+        var web = await cluster.StartWebServerAsync(0);
         await using var kept = await ConnectAsync(cluster, known);
         await using var revoked = await ConnectAsync(cluster, lost);
         Assert.Equal("+PONG", await revoked.AskAsync("PING"));
@@ -162,7 +161,7 @@ public sealed class RespTlsTests : IDisposable
     [Fact]
     public async Task Client_certificate_grants_no_access_when_no_users_are_configured()
     {
-        await using var cluster = await RespCluster.StartAsync(await TlsAsync("subject-is-user = on"), 1);
+        await using var cluster = await TestCluster.StartWithRespAsync(await TlsAsync("subject-is-user = on"), 1);
         using var app = Signed(_authority, "app");
         await using var client = await ConnectAsync(cluster, app);
         Assert.StartsWith("-NOAUTH", await client.AskAsync("GET", "k"), StringComparison.Ordinal);
@@ -226,22 +225,22 @@ public sealed class RespTlsTests : IDisposable
         await File.WriteAllTextAsync(RevokedFile, text);
     }
 
-    private static async Task WorksAsync(RespCluster cluster, X509Certificate2 own)
+    private static async Task WorksAsync(TestCluster cluster, X509Certificate2 own)
     {
         await using var client = await ConnectAsync(cluster, own);
         Assert.Equal("+PONG", await client.AskAsync("PING"));
     }
 
     // The server says no at the end of the handshake or behind it.
-    private static Task<Exception> RefusedAsync(RespCluster cluster, X509Certificate2? own) =>
+    private static Task<Exception> RefusedAsync(TestCluster cluster, X509Certificate2? own) =>
         Assert.ThrowsAnyAsync<Exception>(async () =>
         {
             await using var client = await ConnectAsync(cluster, own);
             await client.AskAsync("PING");
         });
 
-    private static Task<RespTestClient> ConnectAsync(RespCluster cluster, X509Certificate2? own) =>
-        RespTestClient.ConnectAsync(cluster.Port(), wrap: async stream =>
+    private static Task<RespTestClient> ConnectAsync(TestCluster cluster, X509Certificate2? own) =>
+        RespTestClient.ConnectAsync(cluster.RespPort(), wrap: async stream =>
         {
             var secure = new SslStream(stream);
             await secure.AuthenticateAsClientAsync(OptionsFor(own));

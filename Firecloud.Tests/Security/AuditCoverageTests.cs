@@ -2,7 +2,6 @@ using System.Net;
 using System.Text.RegularExpressions;
 using Akka.Actor;
 using Akka.Event;
-using Firecloud.Host.Resp;
 using Firecloud.Host.Web;
 using Firecloud.Tests.Cluster;
 using Firecloud.Tests.Resp;
@@ -24,7 +23,7 @@ public sealed partial class AuditCoverageTests
     public async Task Audit_contains_each_command_of_a_transaction_once_with_its_outcome()
     {
         await using var cluster = await TestCluster.StartAsync([1], Settings);
-        await using var resp = await RespServer.StartAsync(cluster.System(0), cluster.Node(0));
+        var resp = await cluster.StartRespServerAsync(0);
         using var inbox = Subscribe(cluster);
         await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
         (string Commands, string[] Expected)[] cases =
@@ -47,7 +46,7 @@ public sealed partial class AuditCoverageTests
     public async Task Audit_contains_the_actual_key_and_outcome_of_an_HTTP_write()
     {
         await using var cluster = await TestCluster.StartAsync([1], Settings);
-        await using var web = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        var web = await cluster.StartWebServerAsync(0);
         using var inbox = Subscribe(cluster);
         using var http = new HttpClient();
         http.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");

@@ -4,7 +4,6 @@ using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Host.Kv739;
-using Firecloud.Host.Resp;
 using Firecloud.Host.Web;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Cluster;
@@ -80,8 +79,8 @@ public sealed class AuthorizationMatrixTests
             [1],
             Listeners + settings.Replace("#", hash, StringComparison.Ordinal)
         );
-        await using var resp = await RespServer.StartAsync(cluster.System(0), cluster.Node(0));
-        await using var web = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        var resp = await cluster.StartRespServerAsync(0);
+        var web = await cluster.StartWebServerAsync(0);
         await using var texts = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
         using var http = new HttpClient { BaseAddress = new Uri($"http://{web.Address}") };
         Assert.Equal(HttpStatusCode.OK, (await http.GetAsync("/livez")).StatusCode);

@@ -19,7 +19,7 @@ public sealed class WebLoginTests
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.anonymous-access = write\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
         );
-        await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
         browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
         using var order = new StringContent("{\"order\":\"abort\"}");
@@ -36,7 +36,7 @@ public sealed class WebLoginTests
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
         );
-        await using var server = await WebServer.StartAsync(cluster.System(0), cluster.Node(0));
+        var server = await cluster.StartWebServerAsync(0);
         using var browser = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
         browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
 

@@ -23,14 +23,13 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
         );
-        _server = await WebServer.StartAsync(_cluster.System(0), _cluster.Node(0));
+        _server = await _cluster.StartWebServerAsync(0);
         _browser.BaseAddress = new Uri($"http://{_server.Address}");
         _browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
     }
 
     public async Task DisposeAsync()
     {
-        await _server.DisposeAsync();
         await _cluster.DisposeAsync();
     }
 

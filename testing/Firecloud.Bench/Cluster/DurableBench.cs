@@ -69,7 +69,7 @@ internal static class DurableBench
 
     private static async Task MeasureAsync(string what, string? folder, TimeSpan time, Dictionary<int, List<double>> medians)
     {
-        await using var cluster = await LocalCluster.StartAsync(clients: 4, folder);
+        await using var cluster = await InProcessServers.StartAsync(clients: 4, folder);
         await ClosedLoop.RunAsync(cluster.Clients, 16, 10_000, 100, time); // to warm up
         foreach (var callers in Callers)
         {

@@ -52,7 +52,7 @@ internal static class WatchBench
     // Four nodes in memory, the writer and all watchers are in this process.
     private static async Task UnderLoadAsync(int watchers, int clients, Writes writes)
     {
-        await using var cluster = await LocalCluster.StartAsync(clients + 1);
+        await using var cluster = await InProcessServers.StartAsync(clients + 1);
         using var stop = new CancellationTokenSource();
         var table = new Table(
             "watchers",

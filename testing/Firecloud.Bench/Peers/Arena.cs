@@ -164,9 +164,9 @@ internal sealed class Arena : IAsyncDisposable
         if (contender == Contender.FreshEtcd)
             return await EtcdServers.StartAsync(_folder.New(contender.Id));
         if (contender == Contender.Launched)
-            return await LaunchedCluster.StartAsync(_folder.New(contender.Id), nodesAsked: 1);
+            return await LaunchedServers.StartAsync(nodesAsked: 1);
         if (contender == Contender.LaunchedAll)
-            return await LaunchedCluster.StartAsync(_folder.New(contender.Id), nodesAsked: 4);
+            return await LaunchedServers.StartAsync(nodesAsked: 4);
         if (contender == Contender.Nats)
             return await NatsServers.StartAsync(_folder.Sub(contender.Id));
         if (contender == Contender.Garnet)

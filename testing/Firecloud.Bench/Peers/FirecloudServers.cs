@@ -1,4 +1,3 @@
-using System.Globalization;
 using Firecloud.Bench.Load;
 using Firecloud.Bench.Peers.Resp;
 using Firecloud.Client;
@@ -6,7 +5,7 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>Four nodes, each a process of Firecloud.Host with its default settings, on loopback.</summary>
+/// <summary>A <see cref="ProcessCluster"/> of four loopback nodes with default settings, and its optional watchers.</summary>
 internal sealed class FirecloudServers : IAsyncDisposable
 {
     /// <summary>Names the build of Firecloud.Host to measure; scripts/bench.sh sets it.</summary>
@@ -18,20 +17,30 @@ internal sealed class FirecloudServers : IAsyncDisposable
     private const int Nodes = 4;
 
     private readonly List<ServerProcess> _servers = [];
-    private readonly string _host;
-    private readonly string _folder;
-    private readonly bool _onDisk;
-    private Watchers? _watchers;
+    private readonly ProcessCluster _cluster;
+    private readonly Watchers? _watchers;
 
-    private FirecloudServers(string host, string folder, bool onDisk) => (_host, _folder, _onDisk) = (host, folder, onDisk);
+    private FirecloudServers(string host, string folder, bool onDisk, bool watched)
+    {
+        _watchers = watched ? new Watchers(Nodes) : null;
+        _cluster = ProcessCluster.Create(
+            new ProcessClusterOptions
+            {
+                HostDll = host,
+                Folder = folder,
+                OnDisk = onDisk,
+                RespPorts = RespPorts,
+            }
+        );
+    }
 
     public IReadOnlyList<ServerProcess> Servers => _servers;
 
     /// <summary>host:port of each node.</summary>
-    public string[] Addresses { get; private init; } = [];
+    public string[] Addresses => _cluster.Addresses;
 
     /// <summary>Port of the Redis protocol of each node.</summary>
-    public int[] RespPorts { get; private init; } = [];
+    public int[] RespPorts { get; } = FreePorts.Tcp(Nodes);
 
     /// <summary>Starts the nodes and waits until each serves.</summary>
     /// <param name="folder">For their settings and records.</param>
@@ -44,23 +53,12 @@ internal sealed class FirecloudServers : IAsyncDisposable
         var host = Environment.GetEnvironmentVariable(variable);
         if (!File.Exists(host))
             throw new SetupException($"{variable} is '{host}', which is no file; start the measurements by scripts/bench.sh.");
-        var ports = FreePorts.Udp(Nodes);
-        var servers = new FirecloudServers(host, folder, onDisk)
-        {
-            Addresses = [.. ports.Select(p => string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{p}"))],
-            RespPorts = FreePorts.Tcp(Nodes),
-            _watchers = watched ? new Watchers(Nodes) : null,
-        };
+        var servers = new FirecloudServers(host, folder, onDisk, watched);
         try
         {
             for (var i = 0; i < Nodes; i++)
-                await servers.StartAsync(i, servers.Addresses, servers.RespPorts[i]);
-            foreach (var port in servers.RespPorts)
-            {
-                await Patience.UntilAsync("Firecloud", servers._servers, async () =>
-                    (await RespClient.AskOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
-                );
-            }
+                servers._servers.Add(servers._cluster.Start(i, environment: servers._watchers?.EnvironmentOf(i)));
+            await UntilServingAsync("Firecloud", servers._servers, servers.RespPorts);
             if (servers._watchers is not null)
                 await servers._watchers.BeginAsync();
             return servers;
@@ -69,6 +67,17 @@ internal sealed class FirecloudServers : IAsyncDisposable
         {
             await servers.DisposeAsync();
             throw;
+        }
+    }
+
+    /// <summary>Waits until a SET has succeeded on each RESP port.</summary>
+    public static async Task UntilServingAsync(string name, IReadOnlyList<ServerProcess> servers, int[] respPorts)
+    {
+        foreach (var port in respPorts)
+        {
+            await Patience.UntilAsync(name, servers, async () =>
+                (await RespClient.AskOnceAsync(port, "SET", "ready", "yes")).Text == "OK"
+            );
         }
     }
 
@@ -83,41 +92,17 @@ internal sealed class FirecloudServers : IAsyncDisposable
     /// <param name="place">The member's number.</param>
     /// <param name="address">The node's own.</param>
     /// <param name="respPort">Where it serves the Redis protocol.</param>
-    public Task<ServerProcess> StartSpareAsync(int place, string address, int respPort) =>
-        StartAsync(place, [.. Addresses.Select((a, i) => i == place ? address : a)], respPort);
+    public ServerProcess StartSpare(int place, string address, int respPort)
+    {
+        _servers.Add(_cluster.StartSpare(place, address, respPort));
+        return _servers[^1];
+    }
 
     public async ValueTask DisposeAsync()
     {
         if (_watchers is not null)
             await _watchers.DisposeAsync();
-        foreach (var server in _servers)
-            await server.DisposeAsync();
-    }
-
-    private async Task<ServerProcess> StartAsync(int place, string[] members, int respPort)
-    {
-        var name = string.Create(CultureInfo.InvariantCulture, $"{place}-{respPort}");
-        var file = Path.Combine(_folder, $"node-{name}.conf");
-        await File.WriteAllTextAsync(
-            file,
-            $$"""
-            firecloud {
-              node = {{place}}
-              members = [{{string.Join(", ", members.Select(a => $"\"{a}\""))}}]
-              storage {
-                kind = {{(_onDisk ? "disk" : "memory")}}
-                folder = "{{Path.Combine(_folder, $"data-{name}")}}"
-              }
-              resp.listen = "127.0.0.1:{{respPort}}"
-            }
-            """
-        );
-        var info = Command.Of(_host, "--config", file);
-        foreach (var (variable, value) in _watchers?.EnvironmentOf(place) ?? [])
-            info.Environment[variable] = value;
-        var server = ServerProcess.Start(info);
-        _servers.Add(server);
-        return server;
+        await _cluster.DisposeAsync();
     }
 }
 

@@ -63,7 +63,7 @@ internal static class ReplaceBench
             string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{FreePorts.Udp(1)[0]}"),
             FreePorts.Tcp(1)[0]
         );
-        var spare = await servers.StartSpareAsync(Place, address, respPort);
+        var spare = servers.StartSpare(Place, address, respPort);
         await Patience.UntilAsync("The new node", [spare], async () => await StatusAsync(respPort) is { State: "waiting" });
         await Task.Delay(Before, stop); // it is another machine in truth, whose start costs the others nothing
         var clock = Stopwatch.StartNew();

@@ -68,12 +68,12 @@ internal static class Rows
 
     private static readonly Figure FirstSets = Figure.FirstSets(Contender.Launched);
     private static readonly Figure LaunchTime = new("seconds until each node has answered a put", Contender.Launched, (peer, _) =>
-        ((LaunchedCluster)peer).SecondsToServeAsync()
+        ((LaunchedServers)peer).SecondsToServeAsync()
     );
     private static readonly Figure Datagrams = new(
         "calls of the original's client that failed in its first 5 s",
         Contender.LaunchedAll,
-        (peer, _) => Task.Run(double () => DatagramCalls.Run(((LaunchedCluster)peer).Addresses, DatagramTime).Failed)
+        (peer, _) => Task.Run(double () => DatagramCalls.Run(((LaunchedServers)peer).Addresses, DatagramTime).Failed)
     );
 
     private static readonly Figure Idle = new("idle: % of one core, all nodes", Contender.DiskOwner, IdleAsync) { Once = true };

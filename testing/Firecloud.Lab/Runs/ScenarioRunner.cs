@@ -26,11 +26,11 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
     /// <param name="seed">Of the load.</param>
     /// <param name="stop">Ends it early.</param>
     /// <exception cref="InvalidOperationException">The lab itself failed.</exception>
-    /// <exception cref="TimeoutException">The nodes did not serve within a minute.</exception>
+    /// <exception cref="TimeoutException">The nodes did not start serving before the timeout.</exception>
     public async Task<ScenarioResult> RunAsync(Scenario scenario, int seed, CancellationToken stop)
     {
         await using var network = await LabNetwork.CreateAsync(members);
-        var store = LabStore.Of(peer, network, members, Settings);
+        await using var store = LabStore.Of(peer, network, members, Settings);
         await using var nodes = await LabNodes.StartAsync(store, scenario);
         try
         {

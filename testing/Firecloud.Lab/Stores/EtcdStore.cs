@@ -15,15 +15,16 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
 
     public override bool Counts => false;
 
-    public override ProcessStartInfo Start(int member)
+    public override ServerProcess Start(int member, IReadOnlyDictionary<string, string> environment)
     {
         EtcdMember[] group = [.. Enumerable.Range(0, Members).Select(i => new EtcdMember(i, PeerUrl(i), ClientUrl(i)))];
         var state = _replaced.Contains(member) ? "existing" : "new";
-        return Network.Inside(
+        var command = Network.Inside(
             member,
             "etcd",
             group[member].Arguments(group, FolderOf(member), "--log-level", "warn", "--initial-cluster-state", state)
         );
+        return ServerProcess.Start(command.WithEnvironment(environment));
     }
 
     // As its documentation says: a member whose disk is lost is removed, and added as a new one.

@@ -1,5 +1,5 @@
-// LabNodes.cs - the nodes' processes and disks: carries out what a scenario does to nodes. Each process is that of the node
-// itself, as "ip netns exec" and a loader of libraries replace themselves by it; signals go to it by its id.
+// LabNodes.cs - injects a scenario's faults into the processes, disks and clocks of either store. "ip netns exec" replaces itself
+// with the node, so a signal to the process ID reaches the node.
 using System.Globalization;
 
 namespace Firecloud.Lab;
@@ -18,7 +18,6 @@ internal sealed class LabNodes : IAsyncDisposable
     private readonly LabStore _store;
     private readonly bool _clocks;
     private readonly ServerProcess?[] _nodes;
-    private ServerProcess? _beside;
     private readonly List<string> _logs = [];
     private readonly HashSet<int> _wiped = [];
     private readonly List<string> _mounts = [];
@@ -82,10 +81,10 @@ internal sealed class LabNodes : IAsyncDisposable
                 Start(member);
                 break;
             case FaultKind.Pause:
-                await SignalAsync("-STOP", member);
+                await ServerProcess.PauseAsync([_nodes[member]!], pause: true);
                 break;
             case FaultKind.Resume:
-                await SignalAsync("-CONT", member);
+                await ServerProcess.PauseAsync([_nodes[member]!], pause: false);
                 break;
             case FaultKind.Wipe:
                 Directory.Delete(_store.FolderOf(member), recursive: true);
@@ -101,7 +100,6 @@ internal sealed class LabNodes : IAsyncDisposable
                 await _store.PromoteAsync(member);
                 break;
             case FaultKind.Grow:
-                _beside = ServerProcess.Start(_store.StartBeside(member));
                 await _store.AddBesideAsync(member);
                 break;
             case FaultKind.Shrink:
@@ -129,12 +127,6 @@ internal sealed class LabNodes : IAsyncDisposable
     {
         for (var i = 0; i < _nodes.Length; i++)
             await EndAsync(i);
-        if (_beside is not null)
-        {
-            await _beside.KillAsync();
-            _logs.Add($"[beside] {_beside.Log}\n");
-            await _beside.DisposeAsync();
-        }
         foreach (var mount in _mounts)
             await Command.RunAsync(Command.Program("umount", "-l", mount));
     }
@@ -145,19 +137,19 @@ internal sealed class LabNodes : IAsyncDisposable
 
     private void Start(int member)
     {
-        var info = _store.Start(member);
+        var environment = new Dictionary<string, string>();
         if (_clocks)
         {
             var library = FakeTimes.FirstOrDefault(File.Exists)
                 ?? throw new InvalidOperationException("This scenario needs libfaketime (package faketime).");
-            info.Environment["LD_PRELOAD"] = library;
-            info.Environment["FAKETIME_TIMESTAMP_FILE"] = ClockFile(member);
-            info.Environment["FAKETIME_CACHE_DURATION"] = "1";
+            environment["LD_PRELOAD"] = library;
+            environment["FAKETIME_TIMESTAMP_FILE"] = ClockFile(member);
+            environment["FAKETIME_CACHE_DURATION"] = "1";
             // Only the wall clock jumps; and waits that rest on the other one stay as they are (else .NET's return at once).
-            info.Environment["FAKETIME_DONT_FAKE_MONOTONIC"] = "1";
-            info.Environment["FAKETIME_FORCE_MONOTONIC_FIX"] = "0";
+            environment["FAKETIME_DONT_FAKE_MONOTONIC"] = "1";
+            environment["FAKETIME_FORCE_MONOTONIC_FIX"] = "0";
         }
-        _nodes[member] = ServerProcess.Start(info);
+        _nodes[member] = _store.Start(member, environment);
     }
 
     private void SetClock(int member, double seconds)
@@ -177,12 +169,8 @@ internal sealed class LabNodes : IAsyncDisposable
             return;
         await node.KillAsync();
         _logs.Add($"[{member}] {node.Log}\n");
-        await node.DisposeAsync();
         _nodes[member] = null;
     }
-
-    private async Task SignalAsync(string signal, int member) =>
-        await Command.RunAsync(Command.Program("kill", signal, _nodes[member]!.Id.ToString(CultureInfo.InvariantCulture)));
 
     private async Task MountAsync(string folder)
     {

@@ -1,13 +1,11 @@
 // LabStore.cs - what the lab has to know of a store: how its nodes are started, when all of them serve, and how clients reach
 // them.
-using System.Diagnostics;
-
 namespace Firecloud.Lab;
 
 /// <summary>A store whose nodes the lab starts and ends.</summary>
 /// <param name="network">Where they live.</param>
 /// <param name="members">How many.</param>
-internal abstract class LabStore(LabNetwork network, int members)
+internal abstract class LabStore(LabNetwork network, int members) : IAsyncDisposable
 {
     protected static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
 
@@ -26,13 +24,13 @@ internal abstract class LabStore(LabNetwork network, int members)
         name == "etcd" ? new EtcdStore(network, members) : new FirecloudStore(network, members, settings);
 
     /// <summary>Where a member keeps its records: a folder below one that may be a disk of its own.</summary>
-    public string FolderOf(int member) => Path.Combine(DiskOf(member), "data");
+    public virtual string FolderOf(int member) => Path.Combine(network.Slot.Folder, $"node-{member}", "data");
 
     /// <summary>The folder above it.</summary>
-    public string DiskOf(int member) => Path.Combine(network.Slot.Folder, $"node-{member}");
+    public string DiskOf(int member) => Path.GetDirectoryName(FolderOf(member))!;
 
-    /// <summary>How a member's process is started, within its namespace.</summary>
-    public abstract ProcessStartInfo Start(int member);
+    /// <summary>Starts a member's process in its network namespace, with additional environment variables.</summary>
+    public abstract ServerProcess Start(int member, IReadOnlyDictionary<string, string> environment);
 
     /// <summary>What an operator does before a member whose folder was wiped is started.</summary>
     public virtual Task ReplaceAsync(int member) => Task.CompletedTask;
@@ -43,11 +41,7 @@ internal abstract class LabStore(LabNetwork network, int members)
     /// <summary>What an operator does to make a member the master.</summary>
     public virtual Task PromoteAsync(int member) => Task.CompletedTask;
 
-    /// <summary>Another machine on a member's host; the operator adds it to the cluster.</summary>
-    /// <returns>How its process is started.</returns>
-    public virtual ProcessStartInfo StartBeside(int member) => throw NoMember;
-
-    /// <summary>The operator does.</summary>
+    /// <summary>Starts another node on a member's host and adds that node to the cluster.</summary>
     public virtual Task AddBesideAsync(int member) => throw NoMember;
 
     /// <summary>An operator removes that machine from the cluster, or the member itself; its process ends.</summary>
@@ -66,4 +60,6 @@ internal abstract class LabStore(LabNetwork network, int members)
 
     /// <summary>A client that knows all members.</summary>
     public abstract Task<ILabClient> ClientOfAllAsync();
+
+    public virtual ValueTask DisposeAsync() => ValueTask.CompletedTask;
 }

@@ -3,44 +3,78 @@ using System.Net.Sockets;
 
 namespace Firecloud.Testing;
 
-/// <summary>
-/// Ports of 127.0.0.1 that are free at this moment. They lie below those that systems give to clients by themselves (32768 on
-/// Linux, 49152 elsewhere), so that no client has one before the server that it is for.
-/// </summary>
+/// <summary>Allocates loopback ports that no other test uses, in this process or in another test process.</summary>
+/// <remarks>
+/// A process reserves a block of ports by binding a UDP socket to the block's first port. The operating system releases the
+/// reservation when the process exits. All blocks lie below the ephemeral range (from 32768 on Linux), so a client socket
+/// cannot take a port before its server binds it.
+/// </remarks>
 internal static class FreePorts
 {
-    private const int First = 10_000;
-    private const int Count = 22_000;
+    private const int FirstPort = 10_000;
+    private const int BlockSize = 250;
+    private const int BlockCount = 88;
 
-    // Tests of two processes begin at different places; within one, no port comes twice before all others have.
-    private static int _taken = Random.Shared.Next(Count);
+    // The oldest reservation is released at this limit, so that a long run leaves blocks for other processes.
+    private const int MaxReservations = 8;
 
-    public static int[] Tcp(int count) => Take(count, SocketType.Stream, ProtocolType.Tcp);
+    private static readonly Lock Gate = new();
+    private static readonly Queue<Socket> Reservations = [];
+    private static int _block = Random.Shared.Next(BlockCount);
+    private static int _offset = BlockSize;
 
-    public static int[] Udp(int count) => Take(count, SocketType.Dgram, ProtocolType.Udp);
+    public static int[] Tcp(int count) => Take(count, SocketType.Stream);
 
-    private static int[] Take(int count, SocketType type, ProtocolType protocol)
+    public static int[] Udp(int count) => Take(count, SocketType.Dgram);
+
+    private static int[] Take(int count, SocketType type)
     {
-        var ports = new int[count];
-        for (var i = 0; i < count; i++)
-        {
-            do ports[i] = First + (int)((uint)Interlocked.Increment(ref _taken) % Count);
-            while (!IsFree(ports[i], type, protocol));
-        }
-        return ports;
+        lock (Gate)
+            return [.. Enumerable.Range(0, count).Select(_ => Next(type))];
     }
 
-    private static bool IsFree(int port, SocketType type, ProtocolType protocol)
+    private static int Next(SocketType type)
     {
-        using var socket = new Socket(AddressFamily.InterNetwork, type, protocol);
+        while (true)
+        {
+            if (_offset == BlockSize)
+                ReserveBlock();
+            var port = FirstPort + _block * BlockSize + _offset++;
+            using var probe = TryBind(port, type);
+            if (probe is not null)
+                return port;
+        }
+    }
+
+    private static void ReserveBlock()
+    {
+        if (Reservations.Count == MaxReservations)
+            Reservations.Dequeue().Dispose();
+        for (var attempt = 0; attempt < BlockCount; attempt++)
+        {
+            _block = (_block + 1) % BlockCount;
+            if (TryBind(FirstPort + _block * BlockSize, SocketType.Dgram) is { } reservation)
+            {
+                Reservations.Enqueue(reservation);
+                _offset = 1;
+                return;
+            }
+        }
+        throw new SetupException($"All {BlockCount} port blocks from {FirstPort} are reserved. Stop some other test processes.");
+    }
+
+    private static Socket? TryBind(int port, SocketType type)
+    {
+        var socket = new Socket(AddressFamily.InterNetwork, type, ProtocolType.Unspecified);
         try
         {
             socket.Bind(new IPEndPoint(IPAddress.Loopback, port));
-            return true;
+            return socket;
         }
         catch (SocketException)
         {
-            return false;
+            socket.Dispose();
+            return null;
         }
     }
 }

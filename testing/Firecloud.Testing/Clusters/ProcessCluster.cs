@@ -1,226 +1,270 @@
-// ProcessCluster.cs - four nodes, each a process of Firecloud.Host, on ports that the system picked. Asked from outside: by the
-// command line, by the client library from this process, and by text datagrams, which the node they reach runs itself.
-using System.Net.Sockets;
-using System.Text;
+// ProcessCluster.cs - configures, starts and stops nodes that are processes of Firecloud.Host. The integration tests, the
+// benchmarks and the fault lab all use this harness. TestCluster is its in-process counterpart.
+using System.Collections.Concurrent;
+using System.Globalization;
 using Firecloud.Client;
-using Firecloud.Protocol;
-using Xunit;
 
 namespace Firecloud.Testing;
 
-/// <summary>A cluster of processes.</summary>
-internal sealed class ProcessCluster : IAsyncDisposable
+/// <summary>A cluster in which every node is a process.</summary>
+internal sealed partial class ProcessCluster : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
-    private static int _lastId;
+    // With this buffer, even a short test makes the store flush and compact.
+    private const string SmallWriteBuffer = "firecloud.storage.write-buffer = 1 MiB";
 
-    private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
-    private readonly ServerProcess?[] _nodes = new ServerProcess?[4];
+    private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2);
+
+    private readonly ProcessClusterOptions _options;
+    private readonly WorkFolder? _temporaryFolder;
+    private readonly ConcurrentDictionary<int, ServerProcess> _nodes = [];
     private FirecloudClient? _client;
+    private int _spares;
 
-    private ProcessCluster(bool onDisk = false, int[]? respPorts = null)
+    private ProcessCluster(ProcessClusterOptions options)
     {
-        Ports = FreePorts.Udp(4);
-        Addresses = [.. Ports.Select(p => $"127.0.0.1:{p}")];
-        for (var i = 0; i < 4; i++)
-        {
-            File.WriteAllText(
-                ConfigFile(i),
-                $$"""
-                firecloud {
-                  node = {{i}}
-                  members = [{{string.Join(", ", Addresses.Select(a => $"\"{a}\""))}}]
-                  storage {
-                    kind = {{(onDisk ? "disk" : "memory")}}
-                    folder = "{{FolderOf(i)}}"
-                    write-buffer = 1 MiB
-                  }
-                  resp.listen = "{{(respPorts is null ? "" : $"127.0.0.1:{respPorts[i]}")}}"
-                }
-                """
-            );
-        }
+        _options = options;
+        Addresses = [.. options.Addresses ?? FreePorts.Udp(options.Votes.Count).Select(Loopback)];
+        _temporaryFolder = options.Folder is null ? new WorkFolder() : null;
+        Folder = options.Folder ?? _temporaryFolder!.Path;
     }
 
-    public int[] Ports { get; }
+    /// <summary>The number of members, without spares.</summary>
+    public int Count => Addresses.Length;
 
+    /// <summary>The UDP address (host:port) of each member.</summary>
     public string[] Addresses { get; }
 
-    public FirecloudClient Client => _client!;
+    /// <summary>The UDP port of each member.</summary>
+    public int[] Ports => [.. Addresses.Select(a => int.Parse(a[(a.LastIndexOf(':') + 1)..], CultureInfo.InvariantCulture))];
 
-    public IEnumerable<int> Up => Enumerable.Range(0, 4).Where(i => _nodes[i] is { IsRunning: true });
+    /// <summary>The directory that contains the configuration files and the data directories.</summary>
+    public string Folder { get; }
 
-    /// <param name="onDisk">In folders that go with the cluster.</param>
-    /// <param name="respPorts">TCP ports on which the nodes serve the Redis protocol; null: they don't.</param>
-    /// <param name="dll">Another build of Firecloud.Host.</param>
-    /// <param name="heapLimit">Bytes that the runtime of each node may use; 0: as much as there is.</param>
+    /// <summary>The client that <see cref="UntilReadyAsync"/> connected to all members.</summary>
+    public FirecloudClient Client =>
+        _client ?? throw new InvalidOperationException($"The client is not connected. Call {nameof(UntilReadyAsync)} first.");
+
+    /// <summary>The members whose process is running.</summary>
+    public IEnumerable<int> Up => Enumerable.Range(0, Count).Where(i => _nodes.TryGetValue(i, out var node) && node.IsRunning);
+
+    /// <summary>The output of the latest process of every node.</summary>
+    public string Logs =>
+        string.Join('\n', _nodes.Keys.Order().Select(i => $"---- node {i}, running: {Node(i).IsRunning}\n{Node(i).Log}"));
+
+    /// <summary>Writes the configuration files. The caller starts each node with <see cref="Start"/>.</summary>
+    public static ProcessCluster Create(ProcessClusterOptions options)
+    {
+        var cluster = new ProcessCluster(options);
+        for (var node = 0; node < cluster.Count; node++)
+            cluster.WriteMemberConfig(node);
+        return cluster;
+    }
+
+    /// <summary>Starts all nodes and waits until they have formed a cluster.</summary>
+    public static Task<ProcessCluster> StartAsync(ProcessClusterOptions options) => Create(options).StartAllAsync();
+
+    /// <summary>Starts a loopback cluster with a small write buffer and waits until it has formed.</summary>
+    /// <param name="onDisk">Whether the nodes store their records in a temporary directory instead of in memory.</param>
+    /// <param name="respPorts">The RESP port of each node. Null disables RESP.</param>
+    /// <param name="dll">Another build of Firecloud.Host, for the first start only.</param>
+    /// <param name="heapLimit">The heap limit of each node in bytes, for the first start only. Zero means no limit.</param>
+    /// <param name="votes">The votes of each member, and thereby the number of nodes. The default is 2, 1, 1, 1.</param>
     public static Task<ProcessCluster> StartAsync(
         bool onDisk = false,
         int[]? respPorts = null,
         string? dll = null,
-        long heapLimit = 0
-    ) => StartAsync(new ProcessCluster(onDisk, respPorts), (cluster, i) => ["--config", cluster.ConfigFile(i)], dll, heapLimit);
-
-    /// <summary>Starts the nodes the original's way, with the addresses in a given order.</summary>
-    /// <param name="order">Places of the addresses, which are sorted.</param>
-    public static Task<ProcessCluster> StartOriginalAsync(params int[] order)
+        long heapLimit = 0,
+        int[]? votes = null
+    )
     {
-        var cluster = new ProcessCluster();
-        Array.Sort(cluster.Ports);
-        var ports = order.Select(i => cluster.Ports[i]).ToArray();
-        ports.CopyTo(cluster.Ports, 0);
-        for (var i = 0; i < 4; i++)
-            cluster.Addresses[i] = $"127.0.0.1:{ports[i]}";
-        return StartAsync(cluster, (c, i) => [$"{i}", .. c.Addresses, "--data", c.FolderOf(i)]);
+        var options = new ProcessClusterOptions
+        {
+            OnDisk = onDisk,
+            RespPorts = respPorts,
+            Settings = SmallWriteBuffer,
+        };
+        return Create(options with { Votes = votes ?? options.Votes }).StartAllAsync(dll, heapLimit);
     }
 
-    public ServerProcess Node(int node) => _nodes[node]!;
+    /// <summary>Starts four nodes with the positional arguments of the original program instead of configuration files.</summary>
+    /// <param name="order">For each member, the rank of its port among the four ports.</param>
+    public static Task<ProcessCluster> StartOriginalAsync(params int[] order)
+    {
+        int[] ports = [.. FreePorts.Udp(order.Length).Order()];
+        string[] addresses = [.. order.Select(rank => Loopback(ports[rank]))];
+        ProcessCluster? cluster = null;
+        cluster = new ProcessCluster(
+            new ProcessClusterOptions
+            {
+                Addresses = addresses,
+                WrapCommand = (node, _) => Command.Host([$"{node}", .. addresses, "--data", cluster!.FolderOf(node)]),
+            }
+        );
+        return cluster.StartAllAsync();
+    }
 
-    /// <summary>Where a node keeps its records.</summary>
-    public string FolderOf(int node) => Path.Combine(_folder, $"data-{node}");
+    /// <summary>Returns the latest process of a node.</summary>
+    public ServerProcess Node(int node) => _nodes[node];
 
-    /// <summary>Kills a node and starts it again: what it kept in memory is gone.</summary>
+    /// <summary>Returns the data directory of a node. Its parent belongs to that node alone and can be a mount point.</summary>
+    public string FolderOf(int node) => Path.Combine(Folder, $"node-{node}", "data");
+
+    /// <summary>Returns the path of a node's configuration file.</summary>
+    public string ConfigFile(int node) => Path.Combine(Folder, $"node-{node}.conf");
+
+    /// <summary>Starts a node that is not running, without waiting for it.</summary>
+    /// <param name="node">The node.</param>
+    /// <param name="dll">Another build of Firecloud.Host.</param>
+    /// <param name="heapLimit">The heap limit in bytes. Zero means no limit.</param>
+    /// <param name="environment">Additional environment variables.</param>
+    public ServerProcess Start(
+        int node,
+        string? dll = null,
+        long heapLimit = 0,
+        IEnumerable<KeyValuePair<string, string>>? environment = null
+    )
+    {
+        if (_nodes.TryGetValue(node, out var previous) && previous.IsRunning)
+            throw new InvalidOperationException($"Node {node} is still running. Kill it first, or call {nameof(RestartAsync)}.");
+        var command = _options.WrapCommand(node, Command.Of(dll ?? _options.HostDll, "--config", ConfigFile(node)));
+        if (heapLimit > 0)
+            command.Environment["DOTNET_GCHeapHardLimit"] = $"0x{heapLimit:X}";
+        return _nodes[node] = ServerProcess.Start(command.WithEnvironment(environment ?? []));
+    }
+
+    /// <summary>Starts a new node that waits to join the cluster. Spares are numbered from <see cref="Count"/>.</summary>
+    /// <param name="slot">The member that the spare will replace, or <see cref="Count"/> for a new member with one vote.</param>
+    /// <param name="address">The spare's UDP address.</param>
+    /// <param name="respPort">The spare's RESP port. Null disables RESP.</param>
+    public ServerProcess StartSpare(int slot, string address, int? respPort = null)
+    {
+        var node = Count + Interlocked.Increment(ref _spares) - 1;
+        WriteConfig(node, slot, [.. Addresses.Take(slot), address, .. Addresses.Skip(slot + 1)], respPort);
+        return Start(node);
+    }
+
+    /// <summary>Gives a stopped member a new address. The configuration files of the other members stay unchanged.</summary>
+    public void ChangeAddress(int node, string address)
+    {
+        Addresses[node] = address;
+        WriteMemberConfig(node);
+    }
+
+    /// <summary>Kills a node and starts it again, without waiting for it.</summary>
     public async Task RestartAsync(int node)
     {
-        await Node(node).DisposeAsync();
+        await Node(node).KillAsync();
         Start(node);
     }
 
-    /// <summary>Starts a node that was killed.</summary>
-    /// <param name="node">Which one.</param>
-    /// <param name="dll">Another build of Firecloud.Host.</param>
-    /// <param name="heapLimit">Bytes that the runtime may use; 0: as much as there is.</param>
-    public void Start(int node, string? dll = null, long heapLimit = 0)
+    /// <summary>Sends SIGKILL to all nodes in immediate succession, then waits until they have exited.</summary>
+    public Task KillAllAsync() => Task.WhenAll(_nodes.Values.Select(node => node.KillAsync()));
+
+    /// <summary>Connects <see cref="Client"/> and waits until every member sees all members reachable and voting.</summary>
+    /// <exception cref="InvalidOperationException">A node has exited. The message contains its log.</exception>
+    public async Task UntilReadyAsync()
     {
-        _nodes[node] = Start(dll, heapLimit, "--config", ConfigFile(node));
-    }
-
-    /// <summary>Kills all nodes, as near to one moment as a loop gets.</summary>
-    public Task KillAllAsync() => Task.WhenAll(_nodes.Select(n => n!.KillAsync()));
-
-    /// <summary>One client command against this cluster.</summary>
-    public Task<Finished> RunAsync(params string[] arguments)
-    {
-        var info = Command.Host(arguments);
-        info.Environment["FIRECLOUD_NODES"] = string.Join(' ', Addresses);
-        return Command.RunAsync(info);
-    }
-
-    public Task<NodeStatus> StatusAsync(int node) => Client.StatusAsync(Addresses[node], TimeSpan.FromSeconds(5));
-
-    public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, TimeSpan? patience = null)
-    {
-        var end = DateTime.UtcNow + (patience ?? Patience);
-        var last = "";
-        while (DateTime.UtcNow < end)
+        _client ??= await ConnectAsync();
+        for (var node = 0; node < Count; node++)
         {
-            Assert.True(Node(node).IsRunning, $"Node {node} has ended:\n{Node(node).Log}");
-            try
+            await UntilAsync(node, status =>
             {
-                var status = await Client.StatusAsync(Addresses[node], TimeSpan.FromSeconds(1));
-                if (condition(status))
-                    return;
-                last = Encoding.UTF8.GetString(status.ToJson());
-            }
-            catch (FirecloudException e)
-            {
-                last = e.Message;
-            }
-            await Task.Delay(20);
-        }
-        Assert.Fail(
-            $"Node {node} did not get there: {last}\n{string.Join('\n', _nodes.Select((n, i) => $"---- node {i}, running: {n!.IsRunning}\n{n.Log}"))}"
-        );
-    }
-
-    /// <summary>Waits until every live node sees these nodes silent.</summary>
-    public async Task UntilSilentAsync(params int[] silent)
-    {
-        foreach (var node in Up.ToArray())
-            await UntilAsync(node, s => silent.All(i => !s.Members[i].Reachable));
-    }
-
-    /// <summary>Sends one text datagram to a node and waits for its answer; null when there is none in time.</summary>
-    public async Task<string?> TextAsync(int node, byte[] text, int timeoutMs = 5000)
-    {
-        using var socket = new UdpClient(AddressFamily.InterNetwork);
-        await socket.SendAsync(text, "127.0.0.1", Ports[node]);
-        using var late = new CancellationTokenSource(timeoutMs);
-        try
-        {
-            return Encoding.UTF8.GetString((await socket.ReceiveAsync(late.Token)).Buffer);
-        }
-        catch (OperationCanceledException)
-        {
-            return null;
+                ThrowIfAnyExited();
+                return status.Members.All(member => member is { Reachable: true, Voting: true });
+            });
         }
     }
 
-    /// <summary>PUT at one node, of which nothing else is known; fails the test when it is not done.</summary>
-    public async Task PutAtAsync(int node, string key, string value)
+    /// <summary>Closes <see cref="Client"/>, so that its heartbeats do not affect a measurement.</summary>
+    public async Task DisconnectAsync()
     {
-        var id = Interlocked.Increment(ref _lastId);
-        using var asker = new TextAsker();
-        Assert.StartsWith(
-            $"OK [{id}] [",
-            await asker.AskAsync(Ports[node], $"PUT [{key}] [{value}] [{id}]"),
-            StringComparison.Ordinal
-        );
-    }
-
-    /// <summary>GET at one node.</summary>
-    public async Task AssertAtAsync(int node, string key, string value)
-    {
-        var id = Interlocked.Increment(ref _lastId);
-        using var asker = new TextAsker();
-        Assert.Equal($"OK [{id}] [{value}]", await asker.AskAsync(Ports[node], $"GET [{key}] [{id}]"));
+        if (Interlocked.Exchange(ref _client, null) is { } client)
+            await client.DisposeAsync();
     }
 
     public async ValueTask DisposeAsync()
     {
-        if (_client is not null)
-            await _client.DisposeAsync();
-        foreach (var node in _nodes)
+        try
         {
-            if (node is not null)
-                await node.DisposeAsync();
+            await DisconnectAsync();
         }
-        Directory.Delete(_folder, recursive: true);
+        finally
+        {
+            await KillAllAsync();
+            await KillLaunchedNodesAsync();
+            _temporaryFolder?.Dispose();
+        }
     }
 
-    private static ServerProcess Start(string? dll, long heapLimit, params string[] arguments)
-    {
-        var info = Command.Of(dll ?? Command.HostDll, arguments);
-        if (heapLimit > 0)
-            info.Environment["DOTNET_GCHeapHardLimit"] = $"0x{heapLimit:X}";
-        return ServerProcess.Start(info);
-    }
+    private static string Loopback(int port) => $"127.0.0.1:{port}";
 
-    private static async Task<ProcessCluster> StartAsync(
-        ProcessCluster cluster,
-        Func<ProcessCluster, int, string[]> arguments,
-        string? dll = null,
-        long heapLimit = 0
-    )
+    private async Task<ProcessCluster> StartAllAsync(string? dll = null, long heapLimit = 0)
     {
         try
         {
-            for (var i = 0; i < 4; i++)
-                cluster._nodes[i] = Start(dll, heapLimit, arguments(cluster, i));
-            cluster._client = await FirecloudClient.ConnectAsync(
-                cluster.Addresses,
-                new FirecloudClientOptions { ConnectTimeout = Patience }
-            );
-            for (var i = 0; i < 4; i++)
-                await cluster.UntilAsync(i, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-            return cluster;
+            for (var node = 0; node < Count; node++)
+                Start(node, dll, heapLimit);
+            await UntilReadyAsync();
+            return this;
         }
         catch
         {
-            await cluster.DisposeAsync();
+            await DisposeAsync();
             throw;
         }
     }
 
-    private string ConfigFile(int node) => Path.Combine(_folder, $"node-{node}.conf");
+    private async Task<FirecloudClient> ConnectAsync()
+    {
+        using var abort = new CancellationTokenSource();
+        var options = new FirecloudClientOptions { ConnectTimeout = DefaultTimeout, Secret = _options.ClientSecret };
+        var connecting = FirecloudClient.ConnectAsync(Addresses, options, abort.Token);
+        Task[] outcomes = [connecting, .. Enumerable.Range(0, Count).Select(node => Node(node).Exited)];
+        if (await Task.WhenAny(outcomes) != connecting)
+            await abort.CancelAsync();
+        try
+        {
+            return await connecting;
+        }
+        catch (Exception e) when (e is OperationCanceledException or FirecloudException)
+        {
+            ThrowIfAnyExited();
+            throw new TimeoutException($"The client could not connect: {e.Message}\n{Logs}", e);
+        }
+    }
+
+    private void ThrowIfAnyExited()
+    {
+        for (var node = 0; node < Count; node++)
+            ThrowIfExited(node);
+    }
+
+    private void ThrowIfExited(int node)
+    {
+        if (!Node(node).IsRunning)
+            throw new InvalidOperationException($"Node {node} has exited:\n{Node(node).Log}");
+    }
+
+    private void WriteMemberConfig(int node) => WriteConfig(node, node, Addresses, _options.RespPorts?[node]);
+
+    private void WriteConfig(int node, int slot, string[] members, int? respPort)
+    {
+        var votes = members.Select((_, i) => i < Count ? _options.Votes[i] : 1);
+        var host = members[slot][..members[slot].LastIndexOf(':')];
+        File.WriteAllText(
+            ConfigFile(node),
+            $$"""
+            firecloud {
+              node = {{slot}}
+              members = [{{string.Join(", ", members.Select(member => $"\"{member}\""))}}]
+              votes = [{{string.Join(", ", votes)}}]
+              storage.kind = {{(_options.OnDisk ? "disk" : "memory")}}
+              storage.folder = "{{FolderOf(node)}}"
+              resp.listen = "{{(respPort is null ? "" : $"{host}:{respPort}")}}"
+            }
+            {{_options.Settings}}
+
+            """
+        );
+    }
 }

@@ -11,7 +11,7 @@ using Xunit;
 namespace Firecloud.Testing;
 
 /// <summary>Nodes of one cluster in this process.</summary>
-internal sealed class TestCluster : IAsyncDisposable
+internal sealed partial class TestCluster : IAsyncDisposable
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
 
@@ -73,11 +73,19 @@ internal sealed class TestCluster : IAsyncDisposable
         if (onDisk)
             folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
         var cluster = new TestCluster(votes ?? [2, 1, 1, 1], settings, folder, host, spares) { _ownsFolder = onDisk };
-        for (var i = 0; i < cluster.Count; i++)
-            cluster.StartNode(i);
-        for (var i = 0; i < cluster.Count; i++)
-            await cluster.UntilAsync(i, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-        return cluster;
+        try
+        {
+            for (var i = 0; i < cluster.Count; i++)
+                cluster.StartNode(i);
+            for (var i = 0; i < cluster.Count; i++)
+                await cluster.UntilAsync(i, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
+            return cluster;
+        }
+        catch
+        {
+            await cluster.DisposeAsync();
+            throw;
+        }
     }
 
     public FirecloudNode Node(int node) => FirecloudNode.Find(System(node))!;
@@ -133,6 +141,7 @@ internal sealed class TestCluster : IAsyncDisposable
     {
         var system = System(node);
         _systems[node] = null;
+        await StopServersAsync(node);
         await UdpTransport.Manage(system, new Crash());
         await system.Terminate();
     }
@@ -155,7 +164,8 @@ internal sealed class TestCluster : IAsyncDisposable
     /// </summary>
     public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, Func<NodeStatus, long>? left = null)
     {
-        var end = DateTime.UtcNow + Patience;
+        var start = DateTime.UtcNow;
+        var end = start + Patience;
         var atLast = end + 4 * Patience; // whatever becomes less
         var least = long.MaxValue;
         NodeStatus? last = null;
@@ -166,7 +176,7 @@ internal sealed class TestCluster : IAsyncDisposable
                 return;
             if (left is not null && left(last) < least)
                 (least, end) = (left(last), DateTime.UtcNow + Patience);
-            await Task.Delay(20);
+            await Polling.DelayAsync(DateTime.UtcNow - start);
         }
         Assert.Fail($"Node {node} did not get there: {Encoding.UTF8.GetString(last!.ToJson())}");
     }

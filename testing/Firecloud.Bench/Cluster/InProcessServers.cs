@@ -1,0 +1,98 @@
+using Akka.Actor;
+using Firecloud.Actors.Settings;
+using Firecloud.Client;
+using Firecloud.Testing;
+using Firecloud.Transport;
+
+namespace Firecloud.Bench.Cluster;
+
+/// <summary>An in-process cluster of four nodes with the product's default storage settings, and clients for it.</summary>
+internal sealed class InProcessServers : IAsyncDisposable
+{
+    private readonly TestCluster _cluster;
+    private readonly List<FirecloudClient> _clients = [];
+    private readonly UnreachableCount _unreachable = new();
+
+    private InProcessServers(TestCluster cluster)
+    {
+        _cluster = cluster;
+        var count = _unreachable;
+        foreach (var node in cluster.Up)
+            cluster.System(node).ActorOf(Props.Create(() => new UnreachableWatch(count)));
+    }
+
+    public IReadOnlyList<FirecloudClient> Clients => _clients;
+
+    /// <summary>The number of times that a node reported another node as unreachable.</summary>
+    public int Unreachable => _unreachable.Count;
+
+    /// <summary>Starts the nodes and the clients, and waits until every client has completed a put.</summary>
+    /// <param name="clients">The number of clients, each with its own socket.</param>
+    /// <param name="folder">The parent of the data directories. Null keeps the records in memory.</param>
+    public static async Task<InProcessServers> StartAsync(int clients, string? folder = null)
+    {
+        // The harness shrinks these two buffers for tests, but the benchmark measures the product's defaults.
+        var defaults = NodeSettings.Reference.GetConfig("firecloud.storage");
+        var settings = $"""
+            firecloud.storage.block-cache = {defaults.GetString("block-cache")}
+            firecloud.storage.write-buffer = {defaults.GetString("write-buffer")}
+            akka.loglevel = OFF
+            akka.stdout-loglevel = OFF
+            """;
+        var servers = new InProcessServers(await TestCluster.StartAsync(settings: settings, folder: folder));
+        try
+        {
+            for (var i = 0; i < clients; i++)
+                await servers.AddClientAsync();
+            return servers;
+        }
+        catch
+        {
+            await servers.DisposeAsync();
+            throw;
+        }
+    }
+
+    /// <summary>Drops the given share of the datagrams between any two nodes, in each direction.</summary>
+    public async Task LoseAsync(double share)
+    {
+        foreach (var node in _cluster.Up)
+        {
+            foreach (var peer in _cluster.Up.Where(peer => peer != node))
+                await _cluster.FaultAsync(node, peer, share == 0 ? null : new LinkFault { DropIn = share });
+        }
+    }
+
+    public async ValueTask DisposeAsync()
+    {
+        foreach (var client in _clients)
+            await client.DisposeAsync();
+        await _cluster.DisposeAsync();
+    }
+
+    private async Task AddClientAsync()
+    {
+        var timeout = TimeSpan.FromSeconds(30);
+        var options = new FirecloudClientOptions { ConnectTimeout = timeout, OperationTimeout = timeout };
+        var client = await FirecloudClient.ConnectAsync([.. _cluster.Up.Select(_cluster.NameOf)], options);
+        _clients.Add(client);
+        while (!(await client.PutAsync("start", "v")).IsDone)
+            await Task.Delay(50);
+    }
+
+    private sealed class UnreachableCount
+    {
+        private int _count;
+
+        public int Count => Volatile.Read(ref _count);
+
+        public void Add() => Interlocked.Increment(ref _count);
+    }
+
+    private sealed class UnreachableWatch(UnreachableCount count) : UntypedActor
+    {
+        protected override void PreStart() => Context.System.EventStream.Subscribe(Self, typeof(PeerUnreachable));
+
+        protected override void OnReceive(object message) => count.Add();
+    }
+}

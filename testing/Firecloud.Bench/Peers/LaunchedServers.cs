@@ -1,0 +1,48 @@
+using System.Diagnostics;
+using Firecloud.Bench.Load;
+using Firecloud.Bench.Peers.Resp;
+using Firecloud.Testing;
+
+namespace Firecloud.Bench.Peers;
+
+/// <summary>Four nodes that scripts/launch.sh has just started.</summary>
+internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, int nodesAsked, Stopwatch sinceLaunch) : IRespPeer
+{
+    private const int Nodes = 4;
+
+    private readonly RespLoop _loop = new();
+
+    /// <summary>The list is empty, because the script's nodes are not children of this process.</summary>
+    public IReadOnlyList<ServerProcess> Servers => [];
+
+    public int[] Ports => respPorts[..nodesAsked];
+
+    /// <summary>The UDP address of each node.</summary>
+    public IEnumerable<string> Addresses => cluster.Addresses;
+
+    /// <summary>Runs the script.</summary>
+    /// <param name="nodesAsked">The number of nodes over which the clients are spread.</param>
+    /// <exception cref="SetupException">The script failed.</exception>
+    public static async Task<LaunchedServers> StartAsync(int nodesAsked)
+    {
+        var respPorts = FreePorts.Tcp(Nodes);
+        var clock = Stopwatch.StartNew();
+        return new LaunchedServers(await ProcessCluster.LaunchAsync(respPorts), respPorts, nodesAsked, clock);
+    }
+
+    /// <summary>Waits until every node has completed a put, and returns the seconds since the script was started.</summary>
+    public async Task<double> SecondsToServeAsync()
+    {
+        await FirecloudServers.UntilServingAsync("scripts/launch.sh", Servers, respPorts);
+        return sinceLaunch.Elapsed.TotalSeconds;
+    }
+
+    public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data) =>
+        Task.FromResult(_loop.Connect(connections, Ports, new RespDialect(RespSwap.IfEqual, 0), data));
+
+    public async ValueTask DisposeAsync()
+    {
+        _loop.Dispose();
+        await cluster.DisposeAsync();
+    }
+}
