@@ -319,9 +319,7 @@ public partial class FolderRulesTests
             .EnumerateFiles(Root, "*.cs", SearchOption.AllDirectories)
             .Select(f => (Path: Path.GetRelativePath(Root, f).Replace('\\', '/'), Full: f))
             .Where(f =>
-                Regex.IsMatch(f.Path, @"^(Firecloud\.|testing/)")
-                && !f.Path.Contains("/obj/")
-                && !f.Path.Contains("/bin/")
+                Regex.IsMatch(f.Path, @"^(Firecloud\.|testing/)") && !f.Path.Contains("/obj/") && !f.Path.Contains("/bin/")
             )
             .Select(f => (f.Path, File.ReadAllLines(f.Full)));
 

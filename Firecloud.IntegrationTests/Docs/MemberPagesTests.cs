@@ -23,7 +23,7 @@ public sealed partial class MemberPagesTests(ITestOutputHelper output) : IDispos
     [Fact]
     public async Task Every_command_does_what_the_page_says()
     {
-        await using var cluster = await TestCluster.StartAsync(spares: 3);
+        await using var cluster = await InProcessCluster.StartAsync(spares: 3);
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations.md"));
         var section = page[page.IndexOf("## Change the members", StringComparison.Ordinal)..];
         section = section[..section.IndexOf("## What happens", StringComparison.Ordinal)];

@@ -10,7 +10,7 @@ public sealed class ClusterHealthTests
     [Fact]
     public async Task Health_tools_report_a_dead_master_when_only_a_live_node_is_specified()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: "firecloud.resp.listen = \"127.0.0.1:0\"");
+        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.resp.listen = \"127.0.0.1:0\"");
         await cluster.CrashAsync(0);
         await cluster.UntilSeenAsync(0);
         var runs = await Task.WhenAll(RunAsync("doctor"), RunAsync("status"), RunAsync("status", "--json"));

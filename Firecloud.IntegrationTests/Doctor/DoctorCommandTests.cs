@@ -88,7 +88,7 @@ public sealed class DoctorCommandTests
     [Fact]
     public async Task A_node_that_is_down_is_found_and_the_others_are_well()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         var found = await Command.RunAsync(Command.Host("doctor", "--node", cluster.NameOf(1), "--node", "127.0.0.1:1"));
         Assert.Equal(
             (1, "127.0.0.1:1  It does not answer.\n  Start it; look at the last lines of its log.\n"),

@@ -57,7 +57,7 @@ public sealed class StartupChecksTests : IDisposable
     [Fact]
     public async Task Doctor_checks_an_existing_store_without_changing_it()
     {
-        await using var cluster = await TestCluster.StartAsync([1], onDisk: true);
+        await using var cluster = await InProcessCluster.StartAsync([1], onDisk: true);
         var data = cluster.FolderOf(0);
         Assert.Contains($"{data} is in use", (await DoctorAsync(data, "")).Output, StringComparison.Ordinal);
         Assert.Equal(Firecloud.Protocol.ResultKind.Done, (await cluster.PutAsync(0, "key", "value")).Kind);

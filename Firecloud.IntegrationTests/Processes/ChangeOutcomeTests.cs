@@ -28,7 +28,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task MemberRemove_exits_0_when_it_is_sent_to_the_member_being_removed()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         var run = await Command.RunAsync(Command.Host("member", "remove", cluster.NameOf(3), "--node", cluster.NameOf(3)));
         Assert.True(run.ExitCode == 0, $"{run}");
         await cluster.UntilAsync(0, s => s is { Members.Count: 3, Change: null });
@@ -37,7 +37,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task MemberAdd_exits_4_when_another_operator_aborts_it()
     {
-        await using var cluster = await TestCluster.StartAsync([1], spares: 1);
+        await using var cluster = await InProcessCluster.StartAsync([1], spares: 1);
         var add = Command.RunAsync(Command.Host("member", "add", cluster.NameOf(1), "--node", cluster.NameOf(0)));
         await cluster.UntilAsync(0, s => s is { Members.Count: 2, Serving: true });
         var abort = await Command.RunAsync(Command.Host("member", "abort", "--node", cluster.NameOf(0)));
@@ -49,7 +49,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task MemberReplace_exits_4_on_a_signal_before_the_new_member_votes()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1], spares: 1);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
         await cluster.CrashAsync(2);
         await cluster.UntilSeenAsync(2);
         await using var replace = ServerProcess.StartHost([
@@ -67,7 +67,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task MemberChange_refuses_an_invalid_or_differently_spelled_address()
     {
-        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
         var member = cluster.NameOf(0);
         var respelled = member.Replace(":", ":0", StringComparison.Ordinal);
         foreach (var address in (string[])[respelled, "a:+1", "http://a:1", "a :1", "a\nforged:1", "a\u202e:1"])
@@ -91,7 +91,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task MasterMove_is_refused_when_it_would_exceed_the_max_votes()
     {
-        await using var cluster = await TestCluster.StartAsync([100, 100]);
+        await using var cluster = await InProcessCluster.StartAsync([100, 100]);
         var reply = await cluster.Node(0).OrderAsync(new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""), Timeout);
         Assert.False(reply.Done, reply.Message);
         Assert.Contains("101 votes", reply.Message, StringComparison.Ordinal);
@@ -101,7 +101,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task Recover_exits_0_only_after_the_node_votes_again()
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([2, 1]);
         await cluster.CrashAsync(0);
         cluster.StartNode(0);
         await cluster.UntilAsync(0, s => s.State == "recovering");
@@ -113,7 +113,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task Load_exits_4_when_it_is_interrupted_after_writing()
     {
-        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var load = ServerProcess.StartHost("load", "--seconds", "600", "--callers", "1", "--node", cluster.NameOf(0));
         await cluster.UntilAsync(0, s => s.Counters["keys"] > 0);
         Assert.True((await load.TerminateAsync()).ExitCode == 4, load.Log);
@@ -123,7 +123,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     public async Task Restore_and_import_report_an_unknown_outcome_when_they_fail_after_writing()
     {
         using var work = new WorkFolder();
-        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
         Assert.True((await client.PutAsync("key", "value")).IsDone);
         var backup = await FirecloudBackup.BackupAsync(client, work.Path);
@@ -142,7 +142,7 @@ public sealed class ChangeOutcomeTests : IDisposable
     [Fact]
     public async Task MemberEndpoint_returns_an_error_status_for_a_refused_change()
     {
-        await using var cluster = await TestCluster.StartAsync([1], "firecloud.http.listen = \"127.0.0.1:0\"");
+        await using var cluster = await InProcessCluster.StartAsync([1], "firecloud.http.listen = \"127.0.0.1:0\"");
         var server = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { BaseAddress = new Uri($"http://{server.Address}") };
         http.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");

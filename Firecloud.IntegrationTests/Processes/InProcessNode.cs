@@ -6,7 +6,7 @@ namespace Firecloud.IntegrationTests.Processes;
 /// <summary>A single-node cluster in the test process, for tests whose subject is the command line.</summary>
 public sealed class InProcessNode : IAsyncLifetime
 {
-    private TestCluster _cluster = null!;
+    private InProcessCluster _cluster = null!;
 
     internal string Address => _cluster.NameOf(0);
 
@@ -14,7 +14,7 @@ public sealed class InProcessNode : IAsyncLifetime
 
     public async Task InitializeAsync()
     {
-        _cluster = await TestCluster.StartAsync([1]);
+        _cluster = await InProcessCluster.StartAsync([1]);
         Client = FirecloudClient.For(_cluster.System(0));
     }
 

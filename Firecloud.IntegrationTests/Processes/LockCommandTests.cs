@@ -8,7 +8,7 @@ public sealed class LockCommandTests
     [Fact]
     public async Task A_command_runs_alone_and_is_killed_before_anybody_else_can_have_the_lock()
     {
-        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
         var held = await RunAsync(cluster, "lock", "job", "--", "sh", "-c", "echo $FIRECLOUD_LOCK_TOKEN; exit 7");
         Assert.True(held.ExitCode == 7, $"{held}");
         Assert.Matches("^\\w{58}\\s+$", held.Output);
@@ -27,7 +27,7 @@ public sealed class LockCommandTests
         Assert.Contains("lost: The lock was lost, and sh was killed.", ended.Errors, StringComparison.Ordinal);
     }
 
-    private static Task<Finished> RunAsync(TestCluster cluster, params string[] arguments)
+    private static Task<Finished> RunAsync(InProcessCluster cluster, params string[] arguments)
     {
         var info = Command.Host(arguments);
         info.Environment["FIRECLOUD_NODES"] = cluster.NameOf(0);

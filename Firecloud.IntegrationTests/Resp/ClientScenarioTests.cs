@@ -22,7 +22,7 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     [Fact]
     public async Task StackExchange_Redis_plays_it()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         var options = new ConfigurationOptions
         {
             AbortOnConnectFail = false,
@@ -54,7 +54,7 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
     // At a node, and when another one is gone, at a third.
     private async Task PlayAsync(string program, string script, params string[] more)
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         foreach (var node in new[] { 2, 3 })
         {
             var port = cluster.RespPort(node).ToString(CultureInfo.InvariantCulture);

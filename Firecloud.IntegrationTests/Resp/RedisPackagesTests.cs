@@ -166,7 +166,7 @@ internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultip
             options.EndPoints.Add("127.0.0.1", real.Port);
             return new RedisOrFirecloud(real, await ConnectionMultiplexer.ConnectAsync(options));
         }
-        var cluster = await TestCluster.StartWithRespAsync();
+        var cluster = await InProcessCluster.StartWithRespAsync();
         for (var node = 0; node < cluster.Count; node++)
             options.EndPoints.Add("127.0.0.1", cluster.RespPort(node));
         return new RedisOrFirecloud(cluster, await ConnectionMultiplexer.ConnectAsync(options));

@@ -10,7 +10,7 @@ public sealed class RespClientsTests
     [Fact]
     public async Task Redis_cli_talks_to_any_node()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         Assert.Equal("OK", await CliAsync(cluster.RespPort(1), "SET", "k", "a b"));
         Assert.Equal("\"a b\"", await CliAsync(cluster.RespPort(2), "--no-raw", "GET", "k"));
         Assert.Equal("(integer) 5", await CliAsync(cluster.RespPort(3), "--no-raw", "-3", "INCRBY", "n", "5"));
@@ -19,13 +19,17 @@ public sealed class RespClientsTests
             "k\nn",
             string.Join('\n', (await CliAsync(cluster.RespPort(), "--scan")).Split('\n').Order(StringComparer.Ordinal))
         );
-        Assert.Contains("1) \"node\"", await CliAsync(cluster.RespPort(), "--no-raw", "FIRECLOUD.NODES"), StringComparison.Ordinal);
+        Assert.Contains(
+            "1) \"node\"",
+            await CliAsync(cluster.RespPort(), "--no-raw", "FIRECLOUD.NODES"),
+            StringComparison.Ordinal
+        );
     }
 
     [Fact]
     public async Task Redis_benchmark_runs_to_its_end()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         var run = await Command.RunAsync(
             Command.Program(
                 "redis-benchmark",
@@ -53,7 +57,7 @@ public sealed class RespClientsTests
     [Fact]
     public async Task StackExchange_Redis_uses_all_nodes_and_outlives_one()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         var options = new ConfigurationOptions
         {
             AbortOnConnectFail = false,

@@ -13,7 +13,7 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
     {
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         var load = new PipelinedLoad(node => cluster.IsUp(node) ? cluster.RespPort(node) : 0, 4, seed);
         output.WriteLine(
             await load.RunAsync(async () =>

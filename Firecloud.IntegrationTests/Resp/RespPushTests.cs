@@ -13,7 +13,7 @@ public sealed class RespPushTests
     [Fact]
     public async Task A_client_that_caches_is_told_of_each_key_that_it_has_read_and_somebody_changed()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var caching = await cluster.ConnectAsync(1, protocol: 3);
         await using var other = await cluster.ConnectAsync(2);
         await other.AskAsync("SET", "read", "1");
@@ -35,7 +35,7 @@ public sealed class RespPushTests
     [Fact]
     public async Task By_prefixes_it_is_told_of_keys_that_it_never_read()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var caching = await cluster.ConnectAsync(1, protocol: 3);
         await using var other = await cluster.ConnectAsync(2);
         Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "a:", "PREFIX", "b:"));
@@ -49,7 +49,7 @@ public sealed class RespPushTests
     [Fact]
     public async Task At_a_node_that_is_cut_off_it_is_told_to_forget_everything()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var caching = await cluster.ConnectAsync(1, protocol: 3);
         Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON"));
         await cluster.CutAsync([1], [0, 2, 3]);
@@ -61,7 +61,7 @@ public sealed class RespPushTests
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
         var (users, time) = ($"users = [\"ann {hash} read\", \"bob {hash} read\"]", new FakeTimeProvider());
-        await using var cluster = await TestCluster.StartWithRespAsync(users, "", [2, 1], time);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(users, "", [2, 1], time);
         await using RespTestClient first = await cluster.ConnectAsync(),
             second = await cluster.ConnectAsync(),
             third = await cluster.ConnectAsync(),
@@ -90,7 +90,7 @@ public sealed class RespPushTests
     [Fact]
     public async Task FIRECLOUD_WATCH_tells_keys_with_their_values()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var watching = await cluster.ConnectAsync(1, protocol: 3);
         await using var other = await cluster.ConnectAsync(3);
         Assert.Equal("+OK", await watching.AskAsync("FIRECLOUD.WATCH", "a:"));
@@ -124,7 +124,7 @@ public sealed class RespPushTests
     public async Task A_client_hears_only_of_keys_that_it_may_name()
     {
         var users = $"users = [\"default {Hash("of all")} admin\", \"reader {Hash("of a reader")} read a:\"]";
-        await using var cluster = await TestCluster.StartWithRespAsync(users, 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(users, 2, 1);
         await using var reader = await cluster.ConnectAsync();
         await reader.AskAsync("HELLO", "3", "AUTH", "reader", "of a reader");
         Assert.Equal("+OK", await reader.AskAsync("FIRECLOUD.WATCH"));
@@ -138,7 +138,7 @@ public sealed class RespPushTests
     [Fact]
     public async Task One_change_is_one_message_for_each_subscription_and_none_comes_as_an_answer()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync(protocol: 3);
         await using var other = await cluster.ConnectAsync(1);
         await client.AskAsync("SUBSCRIBE", "__keyspace@0__:user:7");

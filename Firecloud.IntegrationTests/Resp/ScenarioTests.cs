@@ -12,7 +12,7 @@ public sealed class ScenarioTests
     [InlineData(3)]
     public async Task Firecloud_answers_as_the_scenario_says(int protocol)
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         AssertNone(await Scenario.PlayAsync(cluster.RespPort(), protocol, isRedis: false));
     }
 

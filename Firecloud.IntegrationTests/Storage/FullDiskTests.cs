@@ -32,7 +32,7 @@ public class FullDiskTests
 
     private static async Task FillAndFreeAsync(SmallDisk[] disks, string root)
     {
-        await using var cluster = await TestCluster.StartAsync(folder: root, settings: Small);
+        await using var cluster = await InProcessCluster.StartAsync(folder: root, settings: Small);
         for (var i = 0; i < 100; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(i % 4, $"key-{i}", "value")).Kind);
         foreach (var disk in disks)
@@ -65,7 +65,7 @@ public class FullDiskTests
     public async Task One_full_disk_holds_nobody_up_and_catches_up_when_it_has_room()
     {
         using var disk = new SmallDisk(48);
-        await using var cluster = await TestCluster.StartAsync(onDisk: true, settings: Small);
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true, settings: Small);
         await cluster.CrashAsync(2);
         cluster.StartNode(2, $"firecloud.storage.folder = \"{disk.Folder}\""); // a new, empty and small one: it recovers
         await cluster.UntilAsync(2, s => s.State == "voting");

@@ -1,8 +1,8 @@
 // PageTests.cs - the operators' page in a real browser. Its pictures stay in TestResults/page.
 using Deque.AxeCore.Playwright;
 using Firecloud.Host.Web;
-using Microsoft.Playwright;
 using Firecloud.IntegrationTests.Resp;
+using Microsoft.Playwright;
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
@@ -25,7 +25,7 @@ public sealed class PageTests : IAsyncLifetime
     private static readonly string Pictures = Path.Combine(Command.Root, "TestResults", "page");
 
     private readonly WebNodes _nodes = new();
-    private TestCluster _cluster = null!;
+    private InProcessCluster _cluster = null!;
     private WebServer _server = null!;
 
     public async Task InitializeAsync()

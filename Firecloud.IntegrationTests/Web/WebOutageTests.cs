@@ -6,7 +6,7 @@ namespace Firecloud.IntegrationTests.Web;
 
 public sealed class WebOutageTests(WebNodes nodes) : IClassFixture<WebNodes>
 {
-    private readonly TestCluster _cluster = nodes.Cluster;
+    private readonly InProcessCluster _cluster = nodes.Cluster;
 
     [Fact]
     public async Task A_node_without_a_quorum_is_alive_and_not_ready_and_its_status_tells_what_happened()

@@ -11,7 +11,7 @@ namespace Firecloud.IntegrationTests.Web;
 /// <summary>Four nodes, the HTTP of the first, and a browser there.</summary>
 public sealed class WebNodes : IAsyncLifetime
 {
-    internal TestCluster Cluster { get; private set; } = null!;
+    internal InProcessCluster Cluster { get; private set; } = null!;
 
     internal WebServer Server { get; private set; } = null!;
 
@@ -19,7 +19,7 @@ public sealed class WebNodes : IAsyncLifetime
 
     public async Task InitializeAsync()
     {
-        Cluster = await TestCluster.StartAsync(settings: "firecloud.http.listen = \"127.0.0.1:0\"", onDisk: true, spares: 1);
+        Cluster = await InProcessCluster.StartAsync(settings: "firecloud.http.listen = \"127.0.0.1:0\"", onDisk: true, spares: 1);
         Server = await Cluster.StartWebServerAsync(0);
         Browser = new HttpClient { BaseAddress = new Uri($"http://{Server.Address}") };
         Browser.DefaultRequestHeaders.Add(WebAccess.ChangeHeader, "1");
@@ -42,7 +42,7 @@ public sealed class WebNodes : IAsyncLifetime
 public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNodes>
 {
     private readonly HttpClient _browser = nodes.Browser;
-    private readonly TestCluster _cluster = nodes.Cluster;
+    private readonly InProcessCluster _cluster = nodes.Cluster;
 
     [Fact]
     public async Task Events_come_again_and_again()

@@ -1,7 +1,6 @@
 using Akka.Actor;
 using Firecloud.Actors.Coordinator;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 using Xunit.Abstractions;
 using Record = Firecloud.Protocol.Record;

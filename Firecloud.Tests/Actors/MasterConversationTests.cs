@@ -2,7 +2,6 @@ using Akka.Actor;
 using Firecloud.Actors.Master;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
-using Firecloud.Tests.Protocol;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -4,7 +4,6 @@ using Firecloud.Actors.Replica;
 using Firecloud.Actors.Shared;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Firecloud.Transport.Timing;
 using Xunit;
 using Xunit.Abstractions;

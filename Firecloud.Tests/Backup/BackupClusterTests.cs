@@ -4,13 +4,11 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
-using Firecloud.Tests.Cluster;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Backup;
 
-[Trait("Needs", "nodes")]
 public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 {
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
@@ -22,7 +20,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task Backup_omits_a_sliding_entry_that_has_expired_but_is_still_stored()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         var idle = TimeSpan.FromMilliseconds(50);
         Assert.True((await client.PutAsync("live", "v", Expiry.WhenIdleFor(TimeSpan.FromHours(1)))).IsDone);
@@ -47,7 +45,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         BackupSummary summary = null!;
         Dictionary<string, BackupRecord> saved = [];
         await using (
-            var cluster = await TestCluster.StartAsync(settings: "firecloud.coordinator.drop-after = 100 ms", onDisk: onDisk)
+            var cluster = await InProcessCluster.StartAsync(settings: "firecloud.coordinator.drop-after = 100 ms", onDisk: onDisk)
         )
         {
             await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
@@ -72,7 +70,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         var highest = saved.Values.Select(r => r.Version).Max();
         Assert.InRange(saved.Count, 1, keys);
 
-        await using var second = await TestCluster.StartAsync();
+        await using var second = await InProcessCluster.StartAsync();
         await using var restored = await FirecloudClient.ConnectAsync($"127.0.0.1:{second.Ports[2]}");
         Assert.Equal(summary, await FirecloudBackup.RestoreAsync(restored, summary.File) with { Header = summary.Header });
         for (var i = 0; i < keys; i++)
@@ -91,7 +89,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     {
         BackupSummary summary;
         EntryVersion highest;
-        await using (var cluster = await TestCluster.StartAsync())
+        await using (var cluster = await InProcessCluster.StartAsync())
         {
             await cluster.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, cluster.NameOf(1), ""));
             await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
@@ -99,7 +97,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             Assert.Equal(3u, highest.Ballot.Epoch);
             summary = await FirecloudBackup.BackupAsync(client, Path.Combine(_folder, "changed"));
         }
-        await using var second = await TestCluster.StartAsync();
+        await using var second = await InProcessCluster.StartAsync();
         await using var restored = await FirecloudClient.ConnectAsync(second.NameOf(2));
         await FirecloudBackup.RestoreAsync(restored, summary.File);
         Assert.Equal("value", (await restored.GetAsync("key")).Result?.Text);
@@ -109,7 +107,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task It_goes_on_when_the_members_change_meanwhile()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: "firecloud.frame-size = 1 KiB");
+        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.frame-size = 1 KiB");
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         for (var i = 0; i < 600; i++)
             Assert.True((await client.PutAsync($"k{i}", $"v{i}")).IsDone);
@@ -127,7 +125,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task With_a_node_down_everything_done_is_in_it_and_without_a_quorum_it_ends_with_a_sentence()
     {
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             settings: "firecloud.coordinator.max-lingering = 0, firecloud.compare-interval = 1 h"
         );
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
@@ -164,7 +162,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task Binary_empty_and_large_values_survive_and_a_cluster_that_holds_keys_or_can_t_is_left_alone()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         byte[] binary = [0xFF, 0, 10, 13];
         var large = new byte[1 << 20];
@@ -187,7 +185,10 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.Equal("", (await client.GetAsync("empty")).Result!.Text);
         Assert.Equal("stays", (await client.GetAsync("other")).Result!.Text);
 
-        await using var small = await TestCluster.StartAsync([1, 1, 1], "firecloud.limits.value = 1 KiB, firecloud.shards = 7");
+        await using var small = await InProcessCluster.StartAsync(
+            [1, 1, 1],
+            "firecloud.limits.value = 1 KiB, firecloud.shards = 7"
+        );
         await using var local = FirecloudClient.For(small.System(0)); // a node's own client does it too
         var wrong = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(local, summary.File));
         Assert.Contains("its longest value 1048576; the cluster allows 1024 and 1024", wrong.Message, StringComparison.Ordinal);
@@ -204,7 +205,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task A_cancelled_backup_leaves_no_file()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         using var stop = new CancellationTokenSource();
         await client.PutAsync("k", "v");
@@ -218,7 +219,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task Keys_that_expired_since_the_backup_are_not_missed_after_a_restore()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         var file = Path.Combine(_folder, "b");
         using (var writer = new BackupWriter(file))
@@ -237,7 +238,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     [Fact]
     public async Task Exported_lines_are_imported_and_the_last_line_of_a_key_counts()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         for (var i = 0; i < 500; i++)
             Assert.True((await client.PutAsync($"k{i}", $"wörtlich {i}")).IsDone);

@@ -3,12 +3,10 @@ using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Backup;
 
-[Trait("Needs", "nodes")]
 public sealed class RestoreFencingTests : IDisposable
 {
     private readonly string _directory = Directory.CreateTempSubdirectory("firecloud-backup-").FullName;
@@ -21,7 +19,7 @@ public sealed class RestoreFencingTests : IDisposable
         var (backup, lastToken) = (default(string), "");
         for (var generation = 0; generation < 3; generation++)
         {
-            await using var cluster = await TestCluster.StartAsync();
+            await using var cluster = await InProcessCluster.StartAsync();
             await using (var client = await FirecloudClient.ConnectAsync(cluster.NameOf(2)))
             {
                 if (backup is not null)
@@ -44,8 +42,8 @@ public sealed class RestoreFencingTests : IDisposable
     public async Task Restore_of_the_same_backup_issues_higher_tokens_the_second_time()
     {
         var backup = WriteBackup(epoch: 1);
-        await using var first = await TestCluster.StartAsync([1, 1, 1]);
-        await using var second = await TestCluster.StartAsync([1, 1, 1]);
+        await using var first = await InProcessCluster.StartAsync([1, 1, 1]);
+        await using var second = await InProcessCluster.StartAsync([1, 1, 1]);
         var epochs = new List<uint>();
         foreach (var cluster in new[] { first, second })
         {
@@ -61,7 +59,7 @@ public sealed class RestoreFencingTests : IDisposable
     {
         using var lines = new MemoryStream();
         string lastToken;
-        await using (var source = await TestCluster.StartAsync([1, 1, 1]))
+        await using (var source = await InProcessCluster.StartAsync([1, 1, 1]))
         {
             await using var exporter = await FirecloudClient.ConnectAsync(source.NameOf(0));
             Assert.True((await exporter.PutAsync("key", "value")).IsDone);
@@ -69,7 +67,7 @@ public sealed class RestoreFencingTests : IDisposable
             await source.ChangeMembersAsync(0, new MemberRequest(MemberOrder.MoveMaster, source.NameOf(1), ""));
             lastToken = await LockAsync(source, above: "");
         }
-        await using var target = await TestCluster.StartAsync([1, 1, 1]);
+        await using var target = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var importer = await FirecloudClient.ConnectAsync(target.NameOf(0));
         lines.Position = 0;
         await FirecloudLines.ImportAsync(importer, lines);
@@ -79,7 +77,7 @@ public sealed class RestoreFencingTests : IDisposable
     [Fact]
     public async Task Restore_is_refused_at_the_epoch_limit_and_succeeds_with_a_member_down()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         var exhausted = WriteBackup(Epochs.MaxRestored);
         var refused = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, exhausted));
@@ -100,7 +98,7 @@ public sealed class RestoreFencingTests : IDisposable
     [Fact]
     public async Task Restore_and_import_raise_the_epoch_under_small_size_limits()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1], "firecloud.limits { key = 3 B, value = 1 B }");
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], "firecloud.limits { key = 3 B, value = 1 B }");
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         await FirecloudBackup.RestoreAsync(client, WriteBackup(epoch: 1));
         var restored = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
@@ -116,7 +114,7 @@ public sealed class RestoreFencingTests : IDisposable
 
     // Acquires the lock and checks that its fencing token is higher than the given one. Each call uses a new client, so that the
     // result cannot depend on state cached by the client that ran the restore.
-    private static async Task<string> LockAsync(TestCluster cluster, string above)
+    private static async Task<string> LockAsync(InProcessCluster cluster, string above)
     {
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         await using var held = await client.LockAsync("lock", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
@@ -124,7 +122,7 @@ public sealed class RestoreFencingTests : IDisposable
         return held.Token;
     }
 
-    private static async Task ForceRecoveryAsync(TestCluster cluster)
+    private static async Task ForceRecoveryAsync(InProcessCluster cluster)
     {
         var epoch = 0u;
         await cluster.UntilAsync(2, s => (epoch = s.Epoch) > 0);

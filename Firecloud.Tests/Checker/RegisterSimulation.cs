@@ -4,6 +4,7 @@
 // and its return, so what is recorded is linearizable whatever the order. Lost answers take effect now, later or never.
 // All randomness comes from the seed.
 using Firecloud.Testing.Checker;
+
 namespace Firecloud.Tests.Checker;
 
 public enum PlantedBug

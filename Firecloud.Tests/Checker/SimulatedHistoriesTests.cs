@@ -5,7 +5,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Checker;
 
-[Trait("Needs", "minutes")]
 public class SimulatedHistoriesTests(ITestOutputHelper output)
 {
     [Theory]

@@ -6,12 +6,10 @@ using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Protocol;
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-[Trait("Needs", "nodes")]
 public sealed class ClientLifeTests
 {
     [Theory]
@@ -58,7 +56,7 @@ public sealed class ClientLifeTests
     [Fact]
     public async Task A_plain_ActorSystem_stays_as_it_is_and_its_client_ends_with_it()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         var system = ActorSystem.Create("plain");
         Assert.Throws<ArgumentException>(() => FirecloudClient.For(system));
         var before = system.Settings.Config.ToString();
@@ -74,7 +72,7 @@ public sealed class ClientLifeTests
     [Fact]
     public async Task A_client_may_be_there_before_its_nodes()
     {
-        await using var cluster = await TestCluster.StartAsync(votes: [1]);
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
         await cluster.CrashAsync(0);
         await using var client = FirecloudClient.Create([cluster.NameOf(0)]);
         await using var unknown = FirecloudClient.Create(["no-such-host.invalid:1"]);
@@ -122,7 +120,7 @@ public sealed class ClientLifeTests
     [Fact]
     public async Task A_client_that_knows_one_node_goes_on_when_that_one_is_killed()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         Assert.Equal(1, (await client.IncrementAsync("counter")).Result);
         await cluster.CrashAsync(0);
@@ -134,7 +132,7 @@ public sealed class ClientLifeTests
     [Fact]
     public async Task Without_a_quorum_a_client_is_refused_long_before_its_deadline_and_served_when_it_is_back()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[3]}");
         Assert.True((await client.PutAsync("k", "v")).IsDone);
         await cluster.CutAsync([0], [1, 2, 3]);
@@ -156,7 +154,7 @@ public sealed class ClientLifeTests
     [Fact]
     public async Task All_nodes_dead_a_write_ends_at_its_deadline_as_unknown_or_refused_and_a_get_refused()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
         Assert.True((await client.PutAsync("k", "v")).IsDone);
         for (var node = 0; node < 4; node++)
@@ -179,7 +177,7 @@ public sealed class ClientLifeTests
     [Fact]
     public async Task Operations_at_the_node_of_the_own_process_are_answered_when_its_system_ends()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         var client = FirecloudClient.For(cluster.System(2));
         await cluster.CutAsync([2], [0, 1, 3]);
         var calls = Enumerable

@@ -3,7 +3,6 @@ using System.Globalization;
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol;
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
@@ -11,7 +10,7 @@ namespace Firecloud.Tests.Client;
 /// <summary>One cluster, a client over UDP that was told of one node, and one inside a node's process.</summary>
 public sealed class ClientFixture : IAsyncLifetime
 {
-    internal TestCluster Cluster { get; private set; } = null!;
+    internal InProcessCluster Cluster { get; private set; } = null!;
 
     internal FirecloudClient Remote { get; private set; } = null!;
 
@@ -19,7 +18,7 @@ public sealed class ClientFixture : IAsyncLifetime
 
     public async Task InitializeAsync()
     {
-        Cluster = await TestCluster.StartAsync(settings: "firecloud.limits { key = 100 B, value = 1 MiB }");
+        Cluster = await InProcessCluster.StartAsync(settings: "firecloud.limits { key = 100 B, value = 1 MiB }");
         Remote = await FirecloudClient.ConnectAsync($"127.0.0.1:{Cluster.Ports[2]}");
         Local = FirecloudClient.For(Cluster.System(1));
     }
@@ -32,7 +31,6 @@ public sealed class ClientFixture : IAsyncLifetime
     }
 }
 
-[Trait("Needs", "nodes")]
 public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private static int _keys;

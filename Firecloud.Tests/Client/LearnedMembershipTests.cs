@@ -3,7 +3,6 @@ using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol.Wire;
-using Firecloud.Tests.Cluster;
 using Microsoft.Extensions.Configuration;
 using Microsoft.Extensions.DependencyInjection;
 using Microsoft.Extensions.Diagnostics.HealthChecks;
@@ -11,7 +10,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-[Trait("Needs", "nodes")]
 public sealed class LearnedMembershipTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
@@ -19,7 +17,7 @@ public sealed class LearnedMembershipTests
     [Fact]
     public async Task Scans_watches_and_exports_work_after_the_only_seed_has_died()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
         await client.PutAsync("config:a", "1");
         var configuration = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add(cluster.NameOf(0))).Build();
@@ -39,7 +37,7 @@ public sealed class LearnedMembershipTests
     [Fact]
     public async Task Idle_client_learns_of_an_added_member()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1], spares: 1);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], spares: 1);
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
         await using var local = FirecloudClient.For(cluster.System(1));
         cluster.StartSpare(3, place: 3);
@@ -51,7 +49,7 @@ public sealed class LearnedMembershipTests
     [Fact]
     public async Task Client_logs_a_refused_watch_and_reports_degraded_health_until_the_watch_ends()
     {
-        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
         var logged = new TaskCompletionSource<string>(TaskCreationOptions.RunContinuationsAsynchronously);
         var options = new FirecloudClientOptions { Log = (text, _) => logged.TrySetResult(text) };
         await using var client = await FirecloudClient.ConnectAsync([cluster.NameOf(0)], options);
@@ -85,7 +83,7 @@ public sealed class LearnedMembershipTests
     {
         var invalid = new ConfigurationBuilder().AddFirecloud(o => o.Nodes.Add("nowhere"), patience: TimeSpan.Zero);
         Assert.Throws<ArgumentException>(invalid.Build);
-        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
         await using var client = FirecloudClient.For(cluster.System(0));
         var configuration = new ConfigurationBuilder()
             .AddFirecloud(o => o.Nodes.Add(cluster.NameOf(0)), new string('x', 1025))

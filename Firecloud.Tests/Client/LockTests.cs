@@ -1,12 +1,10 @@
 // LockTests.cs - locks of the client: one holder at a time, tokens that grow, and a holder that knows first when it has lost one.
 using System.Diagnostics;
 using Firecloud.Client;
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-[Trait("Needs", "nodes")]
 public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private static readonly LockOptions Once = new() { Wait = TimeSpan.Zero };
@@ -86,7 +84,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     [Fact]
     public async Task A_holder_that_reaches_nobody_is_told_in_time_and_may_give_it_back_there()
     {
-        await using var cluster = await TestCluster.StartAsync(votes: [1]);
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
         for (var i = 0; i < 3; i++)
         {
@@ -107,7 +105,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
     [Fact]
     public async Task Waiting_goes_on_through_an_outage_and_what_was_had_is_not_lost_by_cancelling()
     {
-        await using var cluster = await TestCluster.StartAsync(votes: [1]);
+        await using var cluster = await InProcessCluster.StartAsync(votes: [1]);
         await using var client = await FirecloudClient.ConnectAsync(
             [cluster.NameOf(0)],
             new FirecloudClientOptions { OperationTimeout = TimeSpan.FromMilliseconds(300) }

@@ -86,7 +86,6 @@ public sealed class RefusalTests : IAsyncLifetime
 }
 
 /// <summary>Closes a client while writes are in flight to real nodes.</summary>
-[Trait("Needs", "nodes")]
 public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private const int Callers = 64;

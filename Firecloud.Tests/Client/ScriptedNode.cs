@@ -4,7 +4,6 @@ using Akka.Configuration;
 using Firecloud.Client;
 using Firecloud.Hosting;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Microsoft.Extensions.Time.Testing;
 
 namespace Firecloud.Tests.Client;

@@ -1,18 +1,16 @@
 // WatchTests.cs - watching keys through the client: every change or a gap, whoever fails.
 using System.Collections.Concurrent;
 using Firecloud.Client;
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-[Trait("Needs", "nodes")]
 public sealed class WatchTests
 {
     [Fact]
     public async Task It_tells_what_is_there_and_then_each_change()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         await client.PutAsync("a/1", "one");
         await client.PutAsync("b/1", "other");
@@ -35,7 +33,7 @@ public sealed class WatchTests
     [Fact]
     public async Task Watches_of_one_key_are_told_no_longer_ones_and_go_on_when_one_of_them_ends()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         await client.PutAsync("a", "one");
         await client.PutAsync("ab", "longer");
@@ -62,7 +60,7 @@ public sealed class WatchTests
     [Fact]
     public async Task Who_has_a_token_goes_on_at_any_node_and_misses_nothing()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         await client.PutAsync("k/before", "1");
         string token;
@@ -87,7 +85,7 @@ public sealed class WatchTests
     [Fact]
     public async Task Watchers_know_everything_in_the_end_whichever_node_dies()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         var clients = Enumerable
             .Range(0, 4)
             .Select(i => FirecloudClient.Create([.. Enumerable.Range(0, 4).Select(cluster.NameOf)]))

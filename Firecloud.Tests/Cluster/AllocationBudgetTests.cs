@@ -15,7 +15,7 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
     [Fact]
     public async Task A_put_allocates_no_more_than_its_budget()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync([.. Enumerable.Range(0, 4).Select(cluster.NameOf)]);
         // Records are largest once they remember all the writers that they can.
         for (var i = 0; i < Firecloud.Protocol.Record.WritersKept; i++)

@@ -6,7 +6,6 @@ using Akka.Serialization;
 using Firecloud.Client;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Transport;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
@@ -15,7 +14,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Cluster;
 
-[Trait("Needs", "nodes")]
 public sealed class ClientAttackTests
 {
     private const string EvilAssembly = "firecloud-evil-assembly";
@@ -31,7 +29,7 @@ public sealed class ClientAttackTests
     [InlineData(TestSecrets.Members, "master")]
     public async Task Nobody_sends_in_the_name_of_another(string secret, string actor)
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1], Settings);
+        await using var cluster = await InProcessCluster.StartAsync([2, 1], Settings);
         await using var attacker = UdpSystem.Start(hocon: Hocon(secret), name: "attacker");
         await using var victim = UdpSystem.Start(hocon: Hocon(secret), name: "firecloud");
         var target = Resolve(attacker, cluster.Ports[0], actor);
@@ -62,7 +60,7 @@ public sealed class ClientAttackTests
     [InlineData(TestSecrets.Members, true)]
     public async Task No_type_is_looked_up_by_a_name_from_the_wire(string secret, bool inSelection)
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1], Settings);
+        await using var cluster = await InProcessCluster.StartAsync([2, 1], Settings);
         var looked = new ConcurrentQueue<string>();
         System.Reflection.Assembly? Note(object? sender, ResolveEventArgs e)
         {
@@ -105,7 +103,7 @@ public sealed class ClientAttackTests
     [Fact]
     public async Task Actors_are_told_who_a_peer_is_and_status_lists_clients_by_name()
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1], Settings);
+        await using var cluster = await InProcessCluster.StartAsync([2, 1], Settings);
         var node = $"127.0.0.1:{cluster.Ports[0]}";
         await using var billing = UdpSystem.Start(hocon: Hocon(TestSecrets.Other), name: "attacker");
         await Ask(Resolve(billing, cluster.Ports[0], "clients"), new Frame(RandomMessages.Codec.Encode(new StatusRequest())));

@@ -8,7 +8,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Cluster;
 
-[Trait("Needs", "nodes")]
 public class DamageTests(ITestOutputHelper output)
 {
     private const int Node = 3;
@@ -20,7 +19,7 @@ public class DamageTests(ITestOutputHelper output)
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
-        await using var cluster = await TestCluster.StartAsync(onDisk: true);
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
         await FillAsync(cluster);
         await cluster.CrashAsync(Node);
         cluster.StartNode(Node); // what was in the log is in a table now
@@ -57,7 +56,7 @@ public class DamageTests(ITestOutputHelper output)
     [Fact]
     public async Task Damage_that_a_running_node_meets_is_named_in_status_and_repaired_without_a_restart()
     {
-        await using var cluster = await TestCluster.StartAsync(onDisk: true);
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
         await FillAsync(cluster);
         await cluster.CrashAsync(Node);
         cluster.StartNode(Node);
@@ -78,7 +77,7 @@ public class DamageTests(ITestOutputHelper output)
     [Fact]
     public async Task A_folder_that_is_taken_away_from_a_running_node_is_a_failed_store_and_no_bug()
     {
-        await using var cluster = await TestCluster.StartAsync(onDisk: true);
+        await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
         cluster.Wipe(Node);
         await cluster.UntilAsync(Node, s => s.State == "failed");
         Assert.Contains(
@@ -90,7 +89,7 @@ public class DamageTests(ITestOutputHelper output)
         Assert.Equal(ResultKind.Done, (await cluster.PutAsync(Node, "key", "value")).Kind); // by the others
     }
 
-    private static async Task<string> StartDamagedAsync(TestCluster cluster)
+    private static async Task<string> StartDamagedAsync(InProcessCluster cluster)
     {
         try
         {
@@ -115,18 +114,18 @@ public class DamageTests(ITestOutputHelper output)
         return $"recovered: {reason}";
     }
 
-    private static Task VotesAsync(TestCluster cluster) =>
+    private static Task VotesAsync(InProcessCluster cluster) =>
         cluster.UntilAsync(Node, s =>
             s.State == "voting" && s.Counters["keys"] >= Keys && s.Members.All(m => m is { Reachable: true, Voting: true })
         );
 
-    private static async Task FillAsync(TestCluster cluster)
+    private static async Task FillAsync(InProcessCluster cluster)
     {
         for (var i = 0; i < Keys; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(i % 4, KeyOf(i), ValueOf(i))).Kind);
     }
 
-    private static async Task AssertAllAsync(TestCluster cluster)
+    private static async Task AssertAllAsync(InProcessCluster cluster)
     {
         for (var i = 0; i < Keys; i++)
         {

@@ -5,14 +5,13 @@ using Xunit;
 
 namespace Firecloud.Tests.Cluster;
 
-[Trait("Needs", "nodes")]
 public sealed class ExpiryTests
 {
     [Theory, InlineData(false), InlineData(true)]
     public async Task Value_expires_exactly_at_its_expiry_time_and_unread_values_are_purged(bool onDisk)
     {
         var clock = new ManualWallClock();
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             settings: "firecloud.coordinator.drop-after = 0 ms",
             onDisk: onDisk,
             time: clock
@@ -45,7 +44,7 @@ public sealed class ExpiryTests
     [Fact]
     public async Task Updates_of_many_callers_at_all_nodes_are_each_done_once()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: "firecloud.limits.value = 400");
+        await using var cluster = await InProcessCluster.StartAsync(settings: "firecloud.limits.value = 400");
         var append = Operation.Of(new Update { Change = UpdateChange.Append }, "x"u8.ToArray());
         var appended = await Task.WhenAll(Enumerable.Range(0, 400).Select(i => cluster.RunAsync(i % 4, "text", append)));
         Assert.Equal(Enumerable.Range(1, 400).Select(i => (long)i), appended.Select(r => r.Number).Order());

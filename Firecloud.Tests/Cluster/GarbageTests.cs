@@ -13,7 +13,6 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Cluster;
 
-[Trait("Needs", "nodes")]
 public sealed class GarbageTests(ITestOutputHelper output)
 {
     private const int Datagrams = 20_000;
@@ -24,7 +23,7 @@ public sealed class GarbageTests(ITestOutputHelper output)
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await cluster.PutAsync(0, "k", "v");
         var real = await CaptureAsync();
         Assert.NotEmpty(real);
@@ -62,7 +61,7 @@ public sealed class GarbageTests(ITestOutputHelper output)
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await cluster.PutAsync(0, "k", "v");
         var config = ConfigurationFactory.ParseString("akka.loglevel = ERROR").WithFallback(FirecloudClient.ActorSystemConfig);
         using var stranger = ActorSystem.Create("stranger", config);
@@ -136,7 +135,7 @@ public sealed class GarbageTests(ITestOutputHelper output)
         return captured;
     }
 
-    private static async Task<TransportStatistics> StatisticsAsync(TestCluster cluster, int node)
+    private static async Task<TransportStatistics> StatisticsAsync(InProcessCluster cluster, int node)
     {
         TransportStatistics? statistics = null;
         await UdpTransport.Manage(cluster.System(node), new GetStatistics(s => statistics = s));

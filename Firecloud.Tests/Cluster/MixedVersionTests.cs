@@ -18,7 +18,7 @@ public sealed class MixedVersionTests
     {
         // Every range includes the current version, because the clients support no other.
         var settings = SealedSystemTests.Members(TestSecrets.Members) + Advertise(Current, Current + 1);
-        await using var cluster = await TestCluster.StartAsync(settings: settings, onDisk: true);
+        await using var cluster = await InProcessCluster.StartAsync(settings: settings, onDisk: true);
         var maxVersions = Enumerable.Repeat(Current + 1, cluster.Count).ToArray();
         string[] addresses = [.. cluster.Up.Select(cluster.NameOf)];
         var load = new CheckedLoad(addresses, keys: 40, Random.Shared.Next(), clients: 2, TestSecrets.Members);
@@ -68,7 +68,7 @@ public sealed class MixedVersionTests
     {
         const int Rejected = 3;
         var (clusterLog, rejectedLog) = (new LogOf(), new LogOf());
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             settings: clusterLog.Config + "akka.loglevel = WARNING\n" + Advertise(4, 5)
         );
 
@@ -104,12 +104,12 @@ public sealed class MixedVersionTests
 
     private static bool AllVote(NodeStatus status) => status.Members.All(m => m is { Reachable: true, Voting: true });
 
-    private static byte? Negotiated(TestCluster cluster, int node, int peer) =>
+    private static byte? Negotiated(InProcessCluster cluster, int node, int peer) =>
         UdpTransport.PeerOf(cluster.System(node), Address.Parse($"akka.udp://firecloud@{cluster.NameOf(peer)}"))?.Version;
 
     private static Task AwaitLogAsync(LogOf log, string text) =>
         UdpSystem.Until(() => log.Lines.Any(line => line.Contains(text, StringComparison.Ordinal)), text, 60);
 
-    private static async Task AssertValueAsync(TestCluster cluster, int node, string expected) =>
+    private static async Task AssertValueAsync(InProcessCluster cluster, int node, string expected) =>
         Assert.Equal(System.Text.Encoding.UTF8.GetBytes(expected), (await cluster.GetAsync(node, "key", 60_000)).Value);
 }

@@ -6,15 +6,12 @@ using Firecloud.Client;
 using Firecloud.Host.Kv739;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
-using Firecloud.Tests.Kv739;
 using Firecloud.Tests.Transport;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Transport;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;
 
-[Trait("Needs", "nodes")]
 public sealed class RequestAttackTests
 {
     private const string Settings =
@@ -27,7 +24,7 @@ public sealed class RequestAttackTests
     [Fact]
     public async Task Nobody_uses_up_the_rounds_of_a_shard()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings, onDisk: true);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings, onDisk: true);
         await cluster.PutAsync(0, "k", "v");
         await using (var attacker = Attacker())
         {
@@ -58,7 +55,7 @@ public sealed class RequestAttackTests
     [Fact]
     public async Task Nobody_takes_the_place_of_a_nodes_gateway()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         var boots = new HashSet<ulong>();
         for (var i = 0; i < 4; i++)
             boots.Add((await cluster.PutAsync(i, $"k{i}", "v")).Version.Ballot.Boot);
@@ -86,7 +83,7 @@ public sealed class RequestAttackTests
     [Fact]
     public async Task What_cant_be_run_is_refused_with_its_reason_and_nothing_else_is()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         var never = new EntryVersion(new Ballot(1, 1, 9, 1), 1);
         for (var node = 0; node < 4; node++)
         {
@@ -146,7 +143,7 @@ public sealed class RequestAttackTests
     [Fact]
     public async Task More_gateways_than_are_remembered_take_no_ballot_from_an_owner()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         var ballot = (await cluster.PutAsync(0, "k", "v")).Version.Ballot;
         await using var attacker = Attacker();
         for (var i = 0ul; i < 100; i++)
@@ -172,7 +169,7 @@ public sealed class RequestAttackTests
     [Fact]
     public async Task One_client_that_asks_without_end_stops_nobody()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await using var attacker = Attacker();
         var codec = Codec(cluster);
         var target = Clients(attacker, cluster, 0);
@@ -205,7 +202,7 @@ public sealed class RequestAttackTests
     [Fact]
     public async Task Datagrams_name_no_key_of_firecloud()
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([2, 1]);
         await using var server = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
         using var asker = new TextAsker();
         Assert.Equal(
@@ -216,7 +213,7 @@ public sealed class RequestAttackTests
         Assert.InRange((await cluster.GetAsync(0, "x")).Version.Ballot.Round, 1ul, 1000ul);
     }
 
-    private static async Task ServesAsync(TestCluster cluster)
+    private static async Task ServesAsync(InProcessCluster cluster)
     {
         for (var node = 0; node < 4; node++)
         {
@@ -227,7 +224,7 @@ public sealed class RequestAttackTests
     }
 
     // Not every node knows enough at once to refuse for good, or holds the shard.
-    private static async Task<Reply> UntilAnsweredAsync(UdpSystem attacker, TestCluster cluster, int node, Request request)
+    private static async Task<Reply> UntilAnsweredAsync(UdpSystem attacker, InProcessCluster cluster, int node, Request request)
     {
         for (var serial = 1ul; ; serial++)
         {
@@ -240,7 +237,7 @@ public sealed class RequestAttackTests
     // A reply to each request; they may come in several frames, and announcements between them.
     private static async Task<IReadOnlyList<Reply>> AskAsync(
         UdpSystem attacker,
-        TestCluster cluster,
+        InProcessCluster cluster,
         int node,
         RequestBatch batch
     )
@@ -254,9 +251,9 @@ public sealed class RequestAttackTests
         return await all.Task.WaitAsync(TimeSpan.FromSeconds(30));
     }
 
-    private static Codec Codec(TestCluster cluster) => new(cluster.Count, cluster.Node(0).Settings.Configuration.Shards);
+    private static Codec Codec(InProcessCluster cluster) => new(cluster.Count, cluster.Node(0).Settings.Configuration.Shards);
 
-    private static IActorRef Clients(UdpSystem attacker, TestCluster cluster, int node) =>
+    private static IActorRef Clients(UdpSystem attacker, InProcessCluster cluster, int node) =>
         ((ExtendedActorSystem)attacker.System).Provider.ResolveActorRef(
             $"akka.udp://firecloud@127.0.0.1:{cluster.Ports[node]}/user/{ActorNames.Node}/{ActorNames.Clients}"
         );

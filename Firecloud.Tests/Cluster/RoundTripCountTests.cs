@@ -5,7 +5,7 @@ using Xunit;
 namespace Firecloud.Tests.Cluster;
 
 /// <summary>Messages of single operations on keys that nobody has touched before.</summary>
-[Trait("Needs", "nodes")]
+[Collection("Exclusive")]
 public sealed class RoundTripCountTests
 {
     // One batch to each of the three others is one round trip. Nothing may be asked again while the test counts.
@@ -18,7 +18,7 @@ public sealed class RoundTripCountTests
     [Fact]
     public async Task Every_operation_on_an_untouched_key_costs_what_the_protocol_says()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
 
         // Nobody owns the shard yet.
         Assert.Equal(Cost(at: 2, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(2, "a")));
@@ -64,7 +64,7 @@ public sealed class RoundTripCountTests
         (at == 0 ? messages : 0, at == 1 ? messages : 0, at == 2 ? messages : 0, at == 3 ? messages : 0);
 
     private static async Task<(long, long, long, long)> CountAsync(
-        TestCluster cluster,
+        InProcessCluster cluster,
         Func<Task<OperationResult>> run,
         int forwarded = 0
     )
@@ -78,5 +78,5 @@ public sealed class RoundTripCountTests
         return (now[0], now[1], now[2], now[3]);
     }
 
-    private static long Sent(TestCluster cluster, int node) => cluster.Node(node).Counters.ReplicaRequestsSent;
+    private static long Sent(InProcessCluster cluster, int node) => cluster.Node(node).Counters.ReplicaRequestsSent;
 }

@@ -1,5 +1,4 @@
 using Firecloud.Client;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Transport;
 using Firecloud.Transport.Sealing;
 using Xunit;
@@ -8,7 +7,6 @@ using Xunit.Abstractions;
 namespace Firecloud.Tests.Cluster;
 
 /// <summary>A secret is changed for good in a running cluster, as docs/runbook.md says, under load.</summary>
-[Trait("Needs", "nodes")]
 public sealed class SecretChangeTests(ITestOutputHelper output)
 {
     private const string Old = TestSecrets.Old;
@@ -17,7 +15,7 @@ public sealed class SecretChangeTests(ITestOutputHelper output)
     [Fact]
     public async Task A_secret_is_replaced_node_by_node_while_the_cluster_serves()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Secrets(Old));
+        await using var cluster = await InProcessCluster.StartAsync(settings: Secrets(Old));
         var (oldClients, newClients) = (KeyRing.ClientSecret(Old), KeyRing.ClientSecret(New));
         await RunAsync(cluster, oldClients, () => RestartAllAsync(cluster, Secrets(New, Old)));
         await RunAsync(cluster, newClients, () => RestartAllAsync(cluster, Secrets(New)));
@@ -32,7 +30,7 @@ public sealed class SecretChangeTests(ITestOutputHelper output)
             Assert.True((await UdpTransport.StatisticsOf(cluster.System(node)))!.WrongKey > 0, $"node {node} refused nothing");
     }
 
-    private static async Task RestartAllAsync(TestCluster cluster, string settings)
+    private static async Task RestartAllAsync(InProcessCluster cluster, string settings)
     {
         for (var node = 0; node < cluster.Count; node++)
         {
@@ -43,7 +41,7 @@ public sealed class SecretChangeTests(ITestOutputHelper output)
         }
     }
 
-    private async Task RunAsync(TestCluster cluster, string secret, Func<Task> change)
+    private async Task RunAsync(InProcessCluster cluster, string secret, Func<Task> change)
     {
         var seed = Random.Shared.Next();
         output.WriteLine($"seed {seed}");

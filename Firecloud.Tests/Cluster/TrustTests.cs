@@ -7,7 +7,6 @@ using Firecloud.Client.Backup;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Transport;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Tests.Wire;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
@@ -16,7 +15,6 @@ using Hello = Firecloud.Protocol.Hello;
 
 namespace Firecloud.Tests.Cluster;
 
-[Trait("Needs", "nodes")]
 public sealed class TrustTests
 {
     private const string Members = TestSecrets.Members;
@@ -28,7 +26,7 @@ public sealed class TrustTests
     [Fact]
     public async Task Clients_do_their_work_with_the_clients_secret_and_orders_need_the_members()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         // Its messages pass too
         await cluster.UntilAsync(0, s => s.AkkaCluster.Count(m => m.Contains(" Up", StringComparison.Ordinal)) == 4);
         var node = $"127.0.0.1:{cluster.Ports[1]}";
@@ -97,7 +95,7 @@ public sealed class TrustTests
     [Fact]
     public async Task A_secret_that_is_derived_from_the_members_lets_clients_in()
     {
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             [2, 1],
             $"akka.remote.firecloud-udp {{ secrets = [\"{Members}\"], derived-client-secret = on }}"
         );
@@ -114,7 +112,7 @@ public sealed class TrustTests
     [Fact]
     public async Task A_hostile_client_changes_nothing()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await cluster.PutAsync(0, "k", "v");
         await cluster.UntilAsync(1, s => s.Counters["keys"] == 1);
         var (keys, bad) = (cluster.Node(1).Counters.Keys, cluster.Node(1).Counters.BadFrames);
@@ -155,7 +153,7 @@ public sealed class TrustTests
     [Fact]
     public async Task Nobody_stops_or_deploys_actors_from_elsewhere()
     {
-        await using var cluster = await TestCluster.StartAsync();
+        await using var cluster = await InProcessCluster.StartAsync();
         await cluster.PutAsync(0, "k", "v");
         await using var hostile = new Abandoned(Attacker(""));
         var stranger = hostile.System;
@@ -194,7 +192,7 @@ public sealed class TrustTests
     [Fact]
     public async Task Nobody_takes_a_members_name_without_the_members_secret()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await cluster.PutAsync(0, "k", "v");
         await cluster.CrashAsync(3);
         await cluster.UntilSeenAsync(3);
@@ -216,7 +214,7 @@ public sealed class TrustTests
     [Fact]
     public async Task Relays_carry_what_they_can_t_open()
     {
-        await using var cluster = await TestCluster.StartAsync(settings: Settings);
+        await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
         await cluster.CutAsync([0], [1]);
         await UdpSystem.Until(
             () => UdpTransport.StatisticsOf(cluster.System(1)).Result!.ArrivedByRelay > 20,
@@ -243,7 +241,7 @@ public sealed class TrustTests
             7,
         ];
 
-    private static ReplicaRequest Accept(TestCluster cluster, uint epoch)
+    private static ReplicaRequest Accept(InProcessCluster cluster, uint epoch)
     {
         var key = new Key("planted");
         var shard = key.Shard(cluster.Node(1).Settings.Configuration.Shards);
@@ -257,7 +255,7 @@ public sealed class TrustTests
         return new ReplicaRequest(2, epoch, 7, [new ReplicaItem(ReplicaAsk.Accept, 1, shard, ballot, key, record)]);
     }
 
-    private static async Task StillServes(TestCluster cluster)
+    private static async Task StillServes(InProcessCluster cluster)
     {
         for (var node = 0; node < 4; node++)
         {

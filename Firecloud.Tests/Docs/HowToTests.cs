@@ -13,7 +13,6 @@ using Xunit;
 namespace Firecloud.Tests.Docs;
 
 /// <summary>Each page of docs/how-to/ shows code that works.</summary>
-[Trait("Needs", "nodes")]
 public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private readonly FirecloudClient _store = fixture.Remote;

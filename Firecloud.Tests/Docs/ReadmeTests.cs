@@ -51,6 +51,8 @@ public sealed partial class ReadmeTests
         }
     }
 
-    [GeneratedRegex(@"(?<!Firecloud\.)\b(?<type>[A-Z]\w+Tests)\b(\.(?<method>[A-Z][a-z]*_\w+))?|\b(?<method>[A-Z][a-z]*_[a-z]\w+)")]
+    [GeneratedRegex(
+        @"(?<!Firecloud\.)\b(?<type>[A-Z]\w+Tests)\b(\.(?<method>[A-Z][a-z]*_\w+))?|\b(?<method>[A-Z][a-z]*_[a-z]\w+)"
+    )]
     private static partial Regex TestName();
 }

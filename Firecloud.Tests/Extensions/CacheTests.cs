@@ -23,7 +23,6 @@ internal static class WrittenLater
     }
 }
 
-[Trait("Needs", "nodes")]
 public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
 {
     private readonly ServiceProvider _services;

@@ -6,7 +6,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Extensions;
 
-[Trait("Needs", "nodes")]
 public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     [Fact]

@@ -18,7 +18,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Extensions;
 
-[Trait("Needs", "nodes")]
 public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     // These intervals only make Akka.Cluster converge sooner. The failure detector keeps its defaults, so that a busy machine

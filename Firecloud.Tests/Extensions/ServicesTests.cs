@@ -13,7 +13,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Extensions;
 
-[Trait("Needs", "nodes")]
 public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private string Node => fixture.Cluster.NameOf(1);

@@ -1,17 +1,15 @@
 using Firecloud.Host.Kv739;
 using Firecloud.Protocol;
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Kv739;
 
-[Trait("Needs", "nodes")]
 public sealed class ClaimTests
 {
     [Fact]
     public async Task A_claim_goes_by_itself_whatever_becomes_of_the_node_that_wrote_it()
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([2, 1]);
         await using var server = await Kv739Server.StartAsync(cluster.System(1), cluster.Node(1));
         using var asker = new TextAsker();
         var began = DateTimeOffset.UtcNow;

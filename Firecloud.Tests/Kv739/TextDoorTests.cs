@@ -5,15 +5,12 @@ using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Kv739;
-using Firecloud.Tests.Cluster;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Transport;
 using Firecloud.Transport.Sockets;
 using Xunit;
 
 namespace Firecloud.Tests.Kv739;
 
-[Trait("Needs", "nodes")]
 public sealed class TextDoorTests
 {
     [Theory]
@@ -37,7 +34,7 @@ public sealed class TextDoorTests
     [Fact]
     public async Task Another_machine_is_answered_with_as_many_bytes_as_it_sent_at_most()
     {
-        await using var cluster = await TestCluster.StartAsync([2, 1]);
+        await using var cluster = await InProcessCluster.StartAsync([2, 1]);
         await using var server = await Kv739Server.StartAsync(cluster.System(0), cluster.Node(0));
         var value = new string('v', 2048);
         Assert.Equal("OK [1] []", await AskAsync($"PUT [k] [{value}] [1]"));

@@ -1,7 +1,6 @@
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Protocol;
-using Firecloud.Tests.Cluster;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -38,7 +37,10 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     [Trait("Category", "Soak")]
     public Task A_node_that_was_isolated_under_load_for_a_long_time_converges()
     {
-        var seconds = int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_CUT_SECONDS") ?? "10", CultureInfo.InvariantCulture);
+        var seconds = int.Parse(
+            Environment.GetEnvironmentVariable("FIRECLOUD_CUT_SECONDS") ?? "10",
+            CultureInfo.InvariantCulture
+        );
         return IsolateUnderLoadAsync("", load => load.BurstAsync(300, () => Task.Delay(TimeSpan.FromSeconds(seconds))));
     }
 

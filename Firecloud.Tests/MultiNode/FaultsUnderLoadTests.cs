@@ -1,5 +1,5 @@
 using System.Globalization;
-using Firecloud.Tests.Checker;
+using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
 
@@ -76,13 +76,11 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
         var load = CreateLoad([.. Enumerable.Range(0, 16).Select(i => i < 8 ? LocalClient(i % 4) : RemoteClient(i % 4))]);
         var doneBeforeCrash = 0;
 
-        var result = await load.RunAsync(() =>
-            load.BurstAsync(operations, async () =>
+        var result = await load.RunAsync(() => load.BurstAsync(operations, async () =>
             {
                 await CrashAsync(victim);
                 doneBeforeCrash = load.History.Count(o => o.Answer.Outcome == Outcome.Done);
-            })
-        );
+            }));
 
         Assert.True(result.Done - doneBeforeCrash > 100, $"{result}; {doneBeforeCrash} were done before the crash");
         Assert.True(result.LongestMs < maxLatencyMs, $"{result}");

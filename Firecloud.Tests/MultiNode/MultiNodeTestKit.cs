@@ -8,7 +8,6 @@ using Firecloud.Actors.Node;
 using Firecloud.Client;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
-using Firecloud.Tests.Cluster;
 using Firecloud.Transport;
 using Xunit;
 using Xunit.Abstractions;
@@ -59,7 +58,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
 
     private readonly Dictionary<int, TestProbe> _probes = [];
     private ActorSystem? _clientSystem;
-    private TestCluster? _cluster;
+    private InProcessCluster? _cluster;
 
     /// <inheritdoc cref="TimeoutMs"/>
     protected static TimeSpan Timeout => TimeSpan.FromMilliseconds(TimeoutMs);
@@ -67,7 +66,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>The nodes that are running.</summary>
     protected int[] LiveNodes => [.. Cluster.Up];
 
-    private protected TestCluster Cluster => _cluster ?? throw new InvalidOperationException("Call StartClusterAsync first.");
+    private protected InProcessCluster Cluster =>
+        _cluster ?? throw new InvalidOperationException("Call StartClusterAsync first.");
 
     public Task InitializeAsync() => Task.CompletedTask;
 
@@ -85,7 +85,12 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>Starts a cluster and waits until all members vote. The parameters are those of the in-process harness.</summary>
     protected async Task StartClusterAsync(string settings = "", bool onDisk = false, int spares = 0, int[]? votes = null)
     {
-        _cluster = await TestCluster.StartAsync(votes, $"{NodeConfig}\n{commonSettings}\n{settings}", onDisk, spares: spares);
+        _cluster = await InProcessCluster.StartAsync(
+            votes,
+            $"{NodeConfig}\n{commonSettings}\n{settings}",
+            onDisk,
+            spares: spares
+        );
         foreach (var node in LiveNodes)
             AttachProbe(node);
     }
@@ -228,7 +233,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     {
         var results = new OperationResult[count];
         await Parallel.ForAsync(0, count, new ParallelOptions { MaxDegreeOfParallelism = 256 }, async (i, _) =>
-            results[i] = await ExpectDoneAsync(() => Cluster.RunAsync(nodes[i % nodes.Length], $"key-{i}", operation(i), TimeoutMs))
+            results[i] = await ExpectDoneAsync(() =>
+                Cluster.RunAsync(nodes[i % nodes.Length], $"key-{i}", operation(i), TimeoutMs)
+            )
         );
         return results;
     }

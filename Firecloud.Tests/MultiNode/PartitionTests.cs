@@ -63,7 +63,10 @@ public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(
     [Trait("Category", "Soak")]
     public Task A_long_two_two_partition_heals_without_a_quarantine_or_a_restart()
     {
-        var seconds = int.Parse(Environment.GetEnvironmentVariable("FIRECLOUD_SPLIT_SECONDS") ?? "30", CultureInfo.InvariantCulture);
+        var seconds = int.Parse(
+            Environment.GetEnvironmentVariable("FIRECLOUD_SPLIT_SECONDS") ?? "30",
+            CultureInfo.InvariantCulture
+        );
         var clock = new Stopwatch();
         return SplitAndHealAsync(_ =>
         {

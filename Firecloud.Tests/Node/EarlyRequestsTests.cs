@@ -1,6 +1,5 @@
 using Firecloud.Actors.Coordinator;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 
 namespace Firecloud.Tests.Node;

@@ -4,7 +4,6 @@ using System.Buffers.Binary;
 using System.Reflection;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Storage;
 using Xunit;
 
 namespace Firecloud.Tests.Protocol;

@@ -5,13 +5,11 @@ using Firecloud.Actors.Settings;
 using Firecloud.Client;
 using Firecloud.Extensions;
 using Firecloud.Host.Resp;
-using Firecloud.Tests.Cluster;
 using Microsoft.Extensions.Caching.Memory;
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class NotificationLossTests
 {
     private const string Http = "firecloud.http.listen = \"127.0.0.1:0\"";
@@ -20,7 +18,7 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task Notification_channels_deliver_the_change_or_signal_a_gap_or_close_when_their_node_is_partitioned()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", Http, [1, 1, 1]);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", Http, [1, 1, 1]);
         var web = await cluster.StartWebServerAsync(1);
         await using var local = FirecloudClient.For(cluster.System(1));
         await using var writer = FirecloudClient.For(cluster.System(0));
@@ -84,7 +82,7 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task FIRECLOUD_WATCH_keeps_the_previous_watch_when_a_new_one_is_refused()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         var (clients, number) = (new List<RespTestClient>(), 0);
         await using var watch = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH", "first:"]);
         foreach (var count in new[] { 64, 64, 64, 63 })
@@ -103,7 +101,7 @@ public sealed class NotificationLossTests
     public async Task Subscription_commands_are_refused_when_they_could_never_deliver_a_notification()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
-        await using var cluster = await TestCluster.StartWithRespAsync($"users = [\"bob {hash} read app:\"]", Http, [1]);
+        await using var cluster = await InProcessCluster.StartWithRespAsync($"users = [\"bob {hash} read app:\"]", Http, [1]);
         await using var client = await cluster.ConnectAsync();
         await client.AskAsync("HELLO", "3", "AUTH", "bob", "sesame");
         var responses = await client.PipelineAsync(
@@ -135,7 +133,7 @@ public sealed class NotificationLossTests
     public async Task FIRECLOUD_WATCH_delivers_every_key_or_closes_the_connection_when_the_client_is_slow()
     {
         const int keys = 300;
-        await using var cluster = await TestCluster.StartWithRespAsync("", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1);
         await using var slow = await OpenAsync(cluster, 3, 0, ["FIRECLOUD.WATCH"]);
         await using var writer = FirecloudClient.For(cluster.System(0));
         var value = new string('x', 100_000);
@@ -152,7 +150,7 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task HTTP_watch_repeats_a_gap_on_resume_and_sends_a_keep_alive_when_idle()
     {
-        await using var cluster = await TestCluster.StartAsync([1], Http);
+        await using var cluster = await InProcessCluster.StartAsync([1], Http);
         var web = await cluster.StartWebServerAsync(0);
         using var http = new HttpClient { Timeout = Timeout };
         var unknown = Firecloud.Protocol.Wire.WatchTokens.Print(new([new(0, 1, 0)]));
@@ -175,7 +173,7 @@ public sealed class NotificationLossTests
     [Fact]
     public async Task KeyWatches_isolates_a_failing_follower_and_refuses_followers_while_the_watch_is_down()
     {
-        await using var cluster = await TestCluster.StartAsync([1]);
+        await using var cluster = await InProcessCluster.StartAsync([1]);
         var client = FirecloudClient.For(cluster.System(0));
         using var watches = new KeyWatches(() => client, TimeProvider.System);
         var (failing, healthy) = (new Follower { Fails = true }, new Follower());
@@ -200,10 +198,10 @@ public sealed class NotificationLossTests
         watches.Leave(follower);
     }
 
-    private static Task<RespTestClient> OpenAsync(TestCluster cluster, int protocol, params string[] command) =>
+    private static Task<RespTestClient> OpenAsync(InProcessCluster cluster, int protocol, params string[] command) =>
         OpenAsync(cluster, protocol, 1, command);
 
-    private static async Task<RespTestClient> OpenAsync(TestCluster cluster, int protocol, int node, string[] command)
+    private static async Task<RespTestClient> OpenAsync(InProcessCluster cluster, int protocol, int node, string[] command)
     {
         var client = await cluster.ConnectAsync(node, protocol);
         Assert.Matches("^(\\+OK|\\[\"p?subscribe)", await client.AskAsync(command));

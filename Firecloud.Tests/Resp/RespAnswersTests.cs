@@ -15,13 +15,12 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespAnswersTests(ITestOutputHelper output)
 {
     [Fact]
     public async Task A_write_that_nobody_can_know_of_is_unknown()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync(3);
         for (var round = 0; ; round++)
         {
@@ -47,7 +46,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task What_is_done_in_part_says_so()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", "firecloud.gateway.max-pending = 8", [2, 1]);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.gateway.max-pending = 8", [2, 1]);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
         var pairs = Enumerable.Range(0, 20).SelectMany(i => new[] { $"k{i}", "v" }).ToArray();
@@ -71,7 +70,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Commands_that_copy_or_modify_a_value_keep_its_sliding_expiration()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 1, 1, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 1, 1, 1);
         await using var client = await cluster.ConnectAsync();
         var sliding = Operation.Put("1"u8.ToArray()) with { ExpiresAt = 600_000, ExpiresFromNow = true, IsLease = true };
         var renew = Operation.Of(new Update { Change = UpdateChange.Keep, Expiry = ExpiryRule.Renew });
@@ -102,7 +101,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Tokens_of_a_lock_only_grow_whoever_takes_it_and_however_it_ends()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         var last = "";
         for (var round = 0; round < 12; round++)
         {
@@ -162,7 +161,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Of_many_that_want_a_lock_one_has_it_at_a_time()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         var (inside, taken) = (0, 0);
         await Task.WhenAll(
             Enumerable
@@ -193,7 +192,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000).ToString();
         var users = $"audit = {audit}, users = [\"default {hash} admin\", \"reader {hash} read\"]";
-        await using var cluster = await TestCluster.StartWithRespAsync(
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
             users,
             "akka.loglevel = INFO\nakka.stdout-loglevel = OFF\nakka.loggers = []",
             [2, 1]
@@ -255,7 +254,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
     [Fact]
     public async Task Strangers_are_sent_away_with_what_to_set()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         var (toServer, toClient) = (new Pipe(), new Pipe());
         await using var stranger = new DefaultConnectionContext
         {

@@ -7,7 +7,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespBoundsTests
 {
     // A pipeline of a thousand gets held a thousand values before it was cut off for them.
@@ -34,7 +33,7 @@ public sealed class RespBoundsTests
     [Fact]
     public async Task To_delete_large_values_brings_none_of_them_and_commands_are_described_some_at_a_time()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("max-output = 1 MiB", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("max-output = 1 MiB", 2, 1);
         await using var client = await cluster.ConnectAsync();
         var keys = Enumerable.Range(0, 4).Select(i => $"k{i}").ToArray();
         foreach (var key in keys)

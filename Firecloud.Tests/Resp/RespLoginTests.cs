@@ -10,7 +10,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespLoginTests
 {
     private static readonly IPAddress Honest = IPAddress.Parse("192.0.2.1");
@@ -213,7 +212,7 @@ public sealed class RespLoginTests
     public async Task Strangers_have_places_and_time_of_their_own()
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000);
-        await using var cluster = await TestCluster.StartWithRespAsync(
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {hash} admin\"], max-strangers = 4, max-clients = 2, login-timeout = 2 s",
             2,
             1

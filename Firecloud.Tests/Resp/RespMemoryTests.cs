@@ -7,7 +7,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespMemoryTests
 {
     private const long Step = RespMemory.Step;
@@ -95,7 +94,7 @@ public sealed class RespMemoryTests
     {
         const int connections = 40,
             bytes = 4_000_000;
-        await using var cluster = await TestCluster.StartWithRespAsync("memory = 8 MiB", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 8 MiB", 2, 1);
         await using var honest = await cluster.ConnectAsync();
         var set = RespClient.Bytes("SET"u8.ToArray(), "k"u8.ToArray(), new byte[1_000_000]);
         await honest.SendAsync(set[..500_000]);
@@ -138,7 +137,7 @@ public sealed class RespMemoryTests
     [Fact]
     public async Task A_client_is_served_while_another_takes_no_answers()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("memory = 40 MiB, output-timeout = 600 s", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("memory = 40 MiB, output-timeout = 600 s", 2, 1);
         await using var honest = await cluster.ConnectAsync();
         Assert.Equal("+OK", await honest.AskAsync("SET", "k", new string('x', 1_000_000)));
         var ask = RespClient.Bytes([.. Enumerable.Range(0, 17).Select(i => i == 0 ? "MGET"u8.ToArray() : "k"u8.ToArray())]);

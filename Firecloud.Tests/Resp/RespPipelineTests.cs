@@ -4,13 +4,12 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespPipelineTests(ITestOutputHelper output)
 {
     [Fact]
     public async Task A_pipeline_is_answered_in_order_and_sees_its_own_writes()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         // At a node that does not own the keys: its gets don't go by the owner.
         await using var client = await cluster.ConnectAsync(node: 2);
         for (var round = 0; round < 20; round++)
@@ -59,7 +58,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
     [Fact]
     public async Task A_pipeline_on_few_keys_answers_as_one_command_after_the_other_would()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
@@ -99,7 +98,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
     [Fact]
     public async Task A_pipeline_of_increments_answers_as_one_after_the_other_would()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);

@@ -6,7 +6,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespSecurityTests
 {
     [Fact]
@@ -17,7 +16,7 @@ public sealed class RespSecurityTests
                 "app's own"
             )} write app: shared:"]
             """;
-        await using var cluster = await TestCluster.StartWithRespAsync(users, 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(users, 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("GET", "k"));
         Assert.Equal($"-NOAUTH Authentication required. {AccessPolicy.Remedy}", await client.AskAsync("PING"));
@@ -66,7 +65,11 @@ public sealed class RespSecurityTests
     [Fact]
     public async Task A_long_command_of_a_stranger_is_not_read()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
+            $"users = [\"default {Hash("open sesame")} admin\"]",
+            2,
+            1
+        );
         await using var client = await cluster.ConnectAsync();
         await client.SendAsync(Encoding.ASCII.GetBytes("*2\r\n$4\r\nAUTH\r\n$20000\r\n"));
         Assert.Equal("-ERR Protocol error: unauthenticated bulk length", await client.ReadAsync());
@@ -76,18 +79,22 @@ public sealed class RespSecurityTests
     [Fact]
     public async Task Protected_mode_serves_this_machine_only()
     {
-        await using (var open = await TestCluster.StartWithRespAsync("", 2, 1))
+        await using (var open = await InProcessCluster.StartWithRespAsync("", 2, 1))
         {
             Assert.False(open.Resp(0).TakesStrangers);
             Assert.StartsWith("DENIED ", open.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")), StringComparison.Ordinal);
             Assert.Null(open.Resp(0).WhyNot(IPAddress.Loopback));
         }
-        await using var off = await TestCluster.StartWithRespAsync("protected-mode = off", 2, 1);
+        await using var off = await InProcessCluster.StartWithRespAsync("protected-mode = off", 2, 1);
         Assert.Null(off.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")));
-        await using var users = await TestCluster.StartWithRespAsync($"users = [\"default {Hash("open sesame")} admin\"]", 2, 1);
+        await using var users = await InProcessCluster.StartWithRespAsync(
+            $"users = [\"default {Hash("open sesame")} admin\"]",
+            2,
+            1
+        );
         Assert.Null(users.Resp(0).WhyNot(IPAddress.Parse("192.0.2.1")));
         // Configuring users allows remote clients to connect, but anonymous access remains limited to local clients.
-        await using var both = await TestCluster.StartWithRespAsync(
+        await using var both = await InProcessCluster.StartWithRespAsync(
             $"users = [\"default {Hash("open sesame")} admin\"]",
             "firecloud.anonymous-access = read",
             [1]

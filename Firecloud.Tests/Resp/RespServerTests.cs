@@ -8,13 +8,12 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespServerTests(ITestOutputHelper output)
 {
     [Fact]
     public async Task More_commands_than_max_pipeline_are_served_part_by_part()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("max-pipeline = 8", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("max-pipeline = 8", 2, 1);
         await using var client = await cluster.ConnectAsync();
         var answers = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "SET", $"k{i}", $"{i}" })]);
         Assert.All(answers, a => Assert.Equal("+OK", a));
@@ -34,7 +33,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task What_one_node_writes_every_other_reads()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var first = await cluster.ConnectAsync(0);
         await using var last = await cluster.ConnectAsync(3, protocol: 3);
         for (var i = 0; i < 50; i++)
@@ -47,7 +46,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Scan_finds_every_key_once_whichever_node_goes_on()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync();
         var keys = Enumerable.Range(0, 400).Select(i => $"\"k{i}\"").ToHashSet();
         await client.PipelineAsync([.. Enumerable.Range(0, 400).Select(i => new[] { "SET", $"k{i}", "v" })]);
@@ -77,7 +76,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Without_a_quorum_the_errors_say_so_and_connections_go_on()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await using var client = await cluster.ConnectAsync(3);
         Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
         await cluster.CutAsync([3], [0, 1, 2]);
@@ -113,7 +112,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Limits_end_the_connections_that_break_them()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync(
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
             "max-clients = 3, max-query-buffer = 1 MiB, max-output = 1 MiB",
             2,
             1
@@ -140,7 +139,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task A_client_that_takes_no_answers_is_cut_off()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("output-timeout = 300 ms", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("output-timeout = 300 ms", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", new string('x', 1_000_000)));
         await using var slow = await cluster.ConnectAsync();
@@ -160,7 +159,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     {
         const int values = 12,
             bytes = 1_000_000;
-        await using var cluster = await TestCluster.StartWithRespAsync("output-timeout = 1 s", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("output-timeout = 1 s", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", new string('x', bytes)));
         using var slow = new TcpClient { ReceiveBufferSize = 64 * 1024 };
@@ -185,7 +184,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task A_value_that_is_too_long_for_the_store_is_refused_and_the_connection_goes_on()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         var answers = await client.PipelineAsync(
             ["SET", "k", new string('x', (1 << 20) + 1)],
@@ -205,7 +204,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Nobody_empties_the_store_unless_a_setting_allows_it()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("allow-flushall = off", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("allow-flushall = off", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
         foreach (var name in new[] { "FLUSHALL", "FLUSHDB" })
@@ -221,7 +220,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task A_client_that_sends_nothing_is_cut_off_where_that_is_set()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("idle-timeout = 200 ms", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 200 ms", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await client.AskAsync("PING"));
         Assert.Null(await client.ReadAsync());
@@ -232,7 +231,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [InlineData("FIRECLOUD.WATCH", "k")]
     public async Task Idle_timeout_does_not_close_a_connection_that_waits_for_notifications(string command, string argument)
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("idle-timeout = 1 s", 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("idle-timeout = 1 s", 1);
         await using var subscriber = await cluster.ConnectAsync(0, 3);
         Assert.Matches("^(\\+OK|\\[\"subscribe)", await subscriber.AskAsync(command, argument));
         await using var idle = await cluster.ConnectAsync();
@@ -246,7 +245,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task The_system_looks_after_clients_that_vanish()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("+PONG", await client.AskAsync("PING"));
         var (server, own) = ($":{cluster.RespPort():X4}", $":{((IPEndPoint)client.Socket.LocalEndPoint!).Port:X4}");
@@ -286,7 +285,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Clients_see_and_end_each_other()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         await using var other = await cluster.ConnectAsync(protocol: 3);
         Assert.Equal("+OK", await other.AskAsync("CLIENT", "SETNAME", "other"));
@@ -311,7 +310,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Whatever_comes_the_server_goes_on()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         var seed = Environment.TickCount;
         output.WriteLine($"seed {seed}");
         var random = new Random(seed);
@@ -346,7 +345,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [Fact]
     public async Task Refused_families_say_what_to_use_instead()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var client = await cluster.ConnectAsync();
         foreach (var (_, instead, names) in RefusedCommands.Families)
         {
@@ -363,7 +362,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
     [InlineData("GET / HTTP/1.1\r\nX: y\r\n\r\nSET k stolen\r\n")]
     public async Task Who_speaks_HTTP_is_cut_off_before_anything_runs(string request)
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using var browser = await cluster.ConnectAsync();
         await browser.SendAsync(Encoding.ASCII.GetBytes(request));
         Assert.Null(await browser.ReadAsync());

@@ -9,7 +9,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class RespTlsTests : IDisposable
 {
     private const string ForServers = "1.3.6.1.5.5.7.3.1";
@@ -32,7 +31,7 @@ public sealed class RespTlsTests : IDisposable
     [Fact]
     public async Task Only_clients_of_the_authority_get_in_and_are_no_administrators()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync(await TlsAsync(), AnonymousWrite, [2, 1]);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(await TlsAsync(), AnonymousWrite, [2, 1]);
         Assert.True(cluster.Resp(0).TakesStrangers);
         using var known = Signed(_authority, "client");
         using var forClients = Signed(_authority, "client", ForClients);
@@ -65,7 +64,7 @@ public sealed class RespTlsTests : IDisposable
         using var known = Signed(_authority, "client");
         using var lost = Signed(_authority, "lost");
         await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1));
-        await using var cluster = await TestCluster.StartWithRespAsync(
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
             await TlsAsync($"client-crl = \"{RevokedFile}\""),
             AnonymousWrite,
             [2, 1]
@@ -90,7 +89,7 @@ public sealed class RespTlsTests : IDisposable
     public async Task A_certificate_can_stand_for_a_user_and_the_right_admin_takes_the_password()
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000);
-        await using var cluster = await TestCluster.StartWithRespAsync(
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"{await TlsAsync("subject-is-user = on")}\nusers = [\"boss {hash} admin\", \"app {hash} write app:\"]",
             2,
             1
@@ -133,7 +132,7 @@ public sealed class RespTlsTests : IDisposable
         // update although the link's own timestamp does not change.
         var link = File.CreateSymbolicLink(Path.Combine(_folder, "link.pem"), RevokedFile).FullName;
         var tls = await TlsAsync($"client-crl = \"{link}\", subject-is-user = on");
-        await using var cluster = await TestCluster.StartWithRespAsync(
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
             $"{tls}\nusers = [\"app {PasswordHash.Create("open sesame"u8.ToArray(), 1000)} read\"]",
             "firecloud.http.listen = \"127.0.0.1:0\"",
             [1]
@@ -161,7 +160,7 @@ public sealed class RespTlsTests : IDisposable
     [Fact]
     public async Task Client_certificate_grants_no_access_when_no_users_are_configured()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync(await TlsAsync("subject-is-user = on"), 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync(await TlsAsync("subject-is-user = on"), 1);
         using var app = Signed(_authority, "app");
         await using var client = await ConnectAsync(cluster, app);
         Assert.StartsWith("-NOAUTH", await client.AskAsync("GET", "k"), StringComparison.Ordinal);
@@ -225,21 +224,21 @@ public sealed class RespTlsTests : IDisposable
         await File.WriteAllTextAsync(RevokedFile, text);
     }
 
-    private static async Task WorksAsync(TestCluster cluster, X509Certificate2 own)
+    private static async Task WorksAsync(InProcessCluster cluster, X509Certificate2 own)
     {
         await using var client = await ConnectAsync(cluster, own);
         Assert.Equal("+PONG", await client.AskAsync("PING"));
     }
 
     // The server says no at the end of the handshake or behind it.
-    private static Task<Exception> RefusedAsync(TestCluster cluster, X509Certificate2? own) =>
+    private static Task<Exception> RefusedAsync(InProcessCluster cluster, X509Certificate2? own) =>
         Assert.ThrowsAnyAsync<Exception>(async () =>
         {
             await using var client = await ConnectAsync(cluster, own);
             await client.AskAsync("PING");
         });
 
-    private static Task<RespTestClient> ConnectAsync(TestCluster cluster, X509Certificate2? own) =>
+    private static Task<RespTestClient> ConnectAsync(InProcessCluster cluster, X509Certificate2? own) =>
         RespTestClient.ConnectAsync(cluster.RespPort(), wrap: async stream =>
         {
             var secure = new SslStream(stream);

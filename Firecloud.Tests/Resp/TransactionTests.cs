@@ -4,7 +4,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Resp;
 
-[Trait("Needs", "nodes")]
 public sealed class TransactionTests
 {
     [Fact]
@@ -12,7 +11,7 @@ public sealed class TransactionTests
     {
         const int clients = 12;
         const int rounds = 25;
-        await using var cluster = await TestCluster.StartWithRespAsync();
+        await using var cluster = await InProcessCluster.StartWithRespAsync();
         await Task.WhenAll(
             Enumerable
                 .Range(0, clients)
@@ -42,7 +41,7 @@ public sealed class TransactionTests
     [Fact]
     public async Task What_is_watched_by_many_is_changed_by_one_at_a_time()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync("", 2, 1);
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", 2, 1);
         await using (var first = await cluster.ConnectAsync())
             await first.AskAsync("SET", "n", "0");
         var done = await Task.WhenAll(
@@ -70,7 +69,7 @@ public sealed class TransactionTests
     [Fact]
     public async Task What_waits_for_EXEC_is_bounded_and_none_of_it_is_done()
     {
-        await using var cluster = await TestCluster.StartWithRespAsync(
+        await using var cluster = await InProcessCluster.StartWithRespAsync(
             "max-pipeline = 8\nmax-query-buffer = 1MiB\nmax-output = 1MiB",
             2,
             1

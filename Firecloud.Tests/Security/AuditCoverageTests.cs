@@ -3,14 +3,11 @@ using System.Text.RegularExpressions;
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Host.Web;
-using Firecloud.Tests.Cluster;
-using Firecloud.Tests.Resp;
 using Xunit;
 
 namespace Firecloud.Tests.Security;
 
 /// <summary>Checks that transactions and unusual HTTP requests cannot bypass or mislead the audit log.</summary>
-[Trait("Needs", "nodes")]
 public sealed partial class AuditCoverageTests
 {
     private const string Settings = """
@@ -22,7 +19,7 @@ public sealed partial class AuditCoverageTests
     [Fact]
     public async Task Audit_contains_each_command_of_a_transaction_once_with_its_outcome()
     {
-        await using var cluster = await TestCluster.StartAsync([1], Settings);
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
         var resp = await cluster.StartRespServerAsync(0);
         using var inbox = Subscribe(cluster);
         await using var client = await RespTestClient.ConnectAsync(resp.Address.Port);
@@ -45,7 +42,7 @@ public sealed partial class AuditCoverageTests
     [Fact]
     public async Task Audit_contains_the_actual_key_and_outcome_of_an_HTTP_write()
     {
-        await using var cluster = await TestCluster.StartAsync([1], Settings);
+        await using var cluster = await InProcessCluster.StartAsync([1], Settings);
         var web = await cluster.StartWebServerAsync(0);
         using var inbox = Subscribe(cluster);
         using var http = new HttpClient();
@@ -65,7 +62,7 @@ public sealed partial class AuditCoverageTests
         }
     }
 
-    private static Inbox Subscribe(TestCluster cluster)
+    private static Inbox Subscribe(InProcessCluster cluster)
     {
         var inbox = Inbox.Create(cluster.System(0));
         cluster.System(0).EventStream.Subscribe(inbox.Receiver, typeof(Info));

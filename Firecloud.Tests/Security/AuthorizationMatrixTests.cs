@@ -6,17 +6,12 @@ using Firecloud.Client;
 using Firecloud.Host.Kv739;
 using Firecloud.Host.Web;
 using Firecloud.Protocol.Wire;
-using Firecloud.Tests.Cluster;
-using Firecloud.Tests.Kv739;
-using Firecloud.Tests.Resp;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Transport;
 using Xunit;
 
 namespace Firecloud.Tests.Security;
 
 /// <summary>Tries every kind of action at every listener with every kind of credential.</summary>
-[Trait("Needs", "nodes")]
 public sealed class AuthorizationMatrixTests
 {
     private const string Password = "open sesame";
@@ -75,7 +70,7 @@ public sealed class AuthorizationMatrixTests
     public async Task Listeners_allow_only_the_actions_that_a_credential_grants(string settings, string anonymous, string kv739)
     {
         var hash = PasswordHash.Create(Encoding.UTF8.GetBytes(Password), 1000).ToString();
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             [1],
             Listeners + settings.Replace("#", hash, StringComparison.Ordinal)
         );
@@ -121,7 +116,7 @@ public sealed class AuthorizationMatrixTests
     [Fact]
     public async Task Udp_admin_commands_require_the_members_secret_even_when_anonymous_access_is_admin()
     {
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             [1],
             $$"""
             {{Secret}}
@@ -148,7 +143,7 @@ public sealed class AuthorizationMatrixTests
     public async Task Derived_client_secret_is_rejected_after_the_last_named_secret_is_revoked()
     {
         const string Named = $"akka.remote.firecloud-udp.client-secrets = [{{ name = web, secret = \"{TestSecrets.Clients}\" }}]";
-        await using var cluster = await TestCluster.StartAsync([1], $"{Secret}firecloud.cluster = off\n{Named}");
+        await using var cluster = await InProcessCluster.StartAsync([1], $"{Secret}firecloud.cluster = off\n{Named}");
         await cluster.CrashAsync(0);
         cluster.StartNode(0, "akka.remote.firecloud-udp.client-secrets = []");
         await cluster.UntilAsync(0, status => status.Serving);

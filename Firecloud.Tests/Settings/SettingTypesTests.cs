@@ -4,7 +4,6 @@ using Akka.Configuration.Hocon;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Settings;
-using Firecloud.Tests.Transport.Sealing;
 using Firecloud.Transport;
 using Xunit;
 

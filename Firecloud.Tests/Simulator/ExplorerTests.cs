@@ -5,7 +5,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Simulator;
 
-[Trait("Needs", "minutes")]
 public sealed class ExplorerTests
 {
     // Ten times what any of these needs: a change of the rules that makes a scope explode fails, rather than filling the machine.

@@ -4,7 +4,6 @@ using Xunit;
 
 namespace Firecloud.Tests.Simulator;
 
-[Trait("Needs", "minutes")]
 public sealed class SimulationTests
 {
     private const ulong Seeds = 2000;

@@ -1,6 +1,6 @@
 // StateInvariantsTests.cs - a planted bug for each invariant of state: without it the bug would be seen much later, or by nobody.
-using Firecloud.Simulator.Simulation;
 using Firecloud.Protocol;
+using Firecloud.Simulator.Simulation;
 using Xunit;
 using Record = Firecloud.Protocol.Record;
 

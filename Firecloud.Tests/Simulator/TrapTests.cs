@@ -1,13 +1,12 @@
 // TrapTests.cs - the simulator finds every planted bug: rare ones by directed schedules, the others by random ones.
 // docs/testing.md has the table.
-using Firecloud.Simulator.Simulation;
 using Firecloud.Protocol;
+using Firecloud.Simulator.Simulation;
 using Xunit;
 using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Simulator;
 
-[Trait("Needs", "minutes")]
 public sealed class TrapTests(ITestOutputHelper output)
 {
     // Several times what was needed when this was written: a change elsewhere moves the number.
@@ -15,9 +14,7 @@ public sealed class TrapTests(ITestOutputHelper output)
 
     // The search for a rarely detected mutant starts at a seed that has detected it before. If a protocol change invalidates
     // the seed, the search only takes longer, and the test output shows the new seed.
-    private static readonly Dictionary<string, ulong> FirstSeeds = new()
-    {
-    };
+    private static readonly Dictionary<string, ulong> FirstSeeds = new() { };
 
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
 

@@ -2,7 +2,6 @@
 // dictionary has, and room that nobody uses is given back.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 using Xunit.Abstractions;
 using Record = Firecloud.Protocol.Record;

@@ -1,7 +1,6 @@
 // NewerStoreTests.cs - what a newer program left is never taken for damage; and a store that begins where another was lost says
 // so.
 using Firecloud.Actors.Storage;
-using Firecloud.Tests.Protocol;
 using RocksDbSharp;
 using Xunit;
 

@@ -1,6 +1,5 @@
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 using Record = Firecloud.Protocol.Record;
 

@@ -1,7 +1,6 @@
 // RocksDamageTests.cs - bytes that changed on disk are found: no wrong record is served, and none is taken for missing.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

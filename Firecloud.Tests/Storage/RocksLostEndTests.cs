@@ -1,7 +1,6 @@
 // RocksLostEndTests.cs - a log that lost what was synced is damage, though RocksDB would open it as if nothing had been there.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

@@ -2,7 +2,6 @@
 // memory.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Firecloud.Simulator.Simulation;
 using Xunit;
 

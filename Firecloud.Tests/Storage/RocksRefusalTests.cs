@@ -2,7 +2,6 @@
 using System.Security.Cryptography;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using RocksDbSharp;
 using Xunit;
 

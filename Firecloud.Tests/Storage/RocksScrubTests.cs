@@ -1,7 +1,6 @@
 // RocksScrubTests.cs - damage is found though nobody asks for the key, at the pace that was set.
 using System.Diagnostics;
 using Firecloud.Actors.Storage;
-using Firecloud.Tests.Protocol;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

@@ -1,7 +1,6 @@
 // RocksSpaceTests.cs - what was deleted gives its room back by itself, and does not slow down what comes after.
 using System.Diagnostics;
 using Firecloud.Actors.Storage;
-using Firecloud.Tests.Protocol;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,7 +1,6 @@
 // RocksSyncTests.cs - when what was written is durable, and what a sync that fails does.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 using Xunit.Abstractions;
 

@@ -1,7 +1,6 @@
 // StoreConformanceTests.cs - what every store does, in memory or on disk.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
-using Firecloud.Tests.Protocol;
 using Xunit;
 using Record = Firecloud.Protocol.Record;
 

@@ -1,6 +1,5 @@
 // StoreFolderTests.cs - what damages a folder as a whole, what only refuses it, and how a damaged one is set aside.
 using Firecloud.Actors.Storage;
-using Firecloud.Tests.Protocol;
 using Xunit;
 
 namespace Firecloud.Tests.Storage;

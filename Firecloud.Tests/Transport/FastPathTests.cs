@@ -5,7 +5,6 @@ using Akka.Actor;
 using Akka.Remote;
 using Akka.TestKit.Xunit2;
 using Firecloud.Client;
-using Firecloud.Tests.Cluster;
 using Firecloud.Transport;
 using Firecloud.Transport.Remoting;
 using Xunit;
@@ -66,10 +65,8 @@ public sealed class FastPathTests
             (real with { Decoded = decoded => decoded with { IsSequenced = true } }, "misreads"),
             (real with { Control = _ => [.. FrameEnvelope.Write("a"u8, [], "b"u8)] }, "control message"),
         ];
-        Assert.All(
-            changes,
-            change =>
-                Assert.Contains(change.Expected, new FastPathCheck(system, change.Codec).FindMismatch(), StringComparison.Ordinal)
+        Assert.All(changes, change =>
+            Assert.Contains(change.Expected, new FastPathCheck(system, change.Codec).FindMismatch(), StringComparison.Ordinal)
         );
     }
 
@@ -143,7 +140,7 @@ public sealed class FastPathTests
     [Fact]
     public async Task Mixed_cluster_recovers_relays_and_serves_large_values_to_clients_with_either_setting()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1], Off);
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], Off);
         var nodes = Enumerable.Range(0, 3).Select(cluster.NameOf).ToArray();
         var options = new FirecloudClientOptions
         {

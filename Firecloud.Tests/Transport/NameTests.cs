@@ -1,5 +1,4 @@
 // NameTests.cs - members that are written as names, on real sockets.
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Transport;
@@ -37,7 +36,7 @@ public class NameTests
     [Fact]
     public async Task A_cluster_of_names_serves()
     {
-        await using var cluster = await TestCluster.StartAsync([1, 1, 1], host: "localhost");
+        await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], host: "localhost");
         for (var node = 0; node < 3; node++)
             Assert.Equal(Firecloud.Protocol.ResultKind.Done, (await cluster.PutAsync(node, $"k{node}", "v")).Kind);
         await cluster.UntilAsync(0, s => s.Members.Skip(1).All(m => m.Heard));

@@ -47,7 +47,11 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await b.AskUntilAnswered(a);
         var before = (await a.Peer(b)).Associations;
         await a.Fault(b, new LinkFault { DropIn = dropIn, DropOut = dropOut });
-        await UdpSystem.Until(() => fromA.LastOrDefault() is PeerUnreachable && fromB.LastOrDefault() is PeerUnreachable, "both sides notice", 2);
+        await UdpSystem.Until(
+            () => fromA.LastOrDefault() is PeerUnreachable && fromB.LastOrDefault() is PeerUnreachable,
+            "both sides notice",
+            2
+        );
         for (var i = 0; i < 100; i++)
             a.At(b, "recorder").Tell(i);
         await UdpSystem.Until(() => a.Peer(b).Result.MessagesDropped >= 100, "messages are dropped", 2);

@@ -3,19 +3,16 @@ using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Web;
-using Firecloud.Tests.Cluster;
-using Firecloud.Tests.Transport.Sealing;
 using Xunit;
 
 namespace Firecloud.Tests.Web;
 
-[Trait("Needs", "nodes")]
 public sealed class WebLoginTests
 {
     [Fact]
     public async Task Where_there_is_a_secret_nobody_changes_members_without_a_login()
     {
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.anonymous-access = write\nakka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]"
         );
@@ -32,7 +29,7 @@ public sealed class WebLoginTests
     public async Task Users_are_those_of_the_Redis_protocol_with_their_rights()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
-        await using var cluster = await TestCluster.StartAsync(
+        await using var cluster = await InProcessCluster.StartAsync(
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
         );

@@ -3,23 +3,21 @@ using System.Net.Http.Headers;
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Host.Web;
-using Firecloud.Tests.Cluster;
 using Xunit;
 
 namespace Firecloud.Tests.Web;
 
-[Trait("Needs", "nodes")]
 public sealed class WebWatchTests : IAsyncLifetime, IDisposable
 {
     private readonly HttpClient _browser = new();
     private readonly List<HttpResponseMessage> _open = [];
-    private TestCluster _cluster = null!;
+    private InProcessCluster _cluster = null!;
     private WebServer _server = null!;
 
     public async Task InitializeAsync()
     {
         var hash = PasswordHash.Create("sesame"u8.ToArray(), 1000);
-        _cluster = await TestCluster.StartAsync(
+        _cluster = await InProcessCluster.StartAsync(
             [1],
             $"firecloud.http.listen = \"127.0.0.1:0\"\nfirecloud.resp.users = [\"ann {hash} admin\", \"bob {hash} read app:\"]"
         );

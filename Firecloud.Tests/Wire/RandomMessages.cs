@@ -26,10 +26,7 @@ internal sealed class RandomMessages(Random random)
                 Member(),
                 Many(() => new Announcement(Shard(), Ballot(), Version()))
             ),
-            MessageKind.Hello => new Hello(Member(), Long(), Long())
-            {
-                Marks = Many(() => new MemoryMark(Long(), Long())),
-            },
+            MessageKind.Hello => new Hello(Member(), Long(), Long()) { Marks = Many(() => new MemoryMark(Long(), Long())) },
             MessageKind.Welcome => Welcome() with { NewestBatch = Long(), Life = random.Next() },
             MessageKind.StatusRequest => new StatusRequest(),
             MessageKind.StatusReply => new StatusReply(Bytes(200)),

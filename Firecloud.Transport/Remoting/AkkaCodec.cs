@@ -72,7 +72,8 @@ internal sealed class AkkaCodec(ExtendedActorSystem system) : IAkkaCodec
 
     private object CallCodec(string method, params object?[] arguments) => Call(_codec.GetType(), _codec, method, arguments);
 
-    private static Type TypeOf(string name) => typeof(RemoteSettings).Assembly.GetType($"Akka.Remote.{name}", throwOnError: true)!;
+    private static Type TypeOf(string name) =>
+        typeof(RemoteSettings).Assembly.GetType($"Akka.Remote.{name}", throwOnError: true)!;
 
     private static object Create(string type, object argument) => Activator.CreateInstance(TypeOf(type), [argument])!;
 

@@ -214,8 +214,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
 
     private string Name(int node) => $"127.0.0.1:{_ports[node]}";
 
-    private Task<TimeSpan[]> AllPairsAsync() =>
-        Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilAnswered(_nodes[p.To])));
+    private Task<TimeSpan[]> AllPairsAsync() => Task.WhenAll(Pairs.Select(p => _nodes[p.From].AskUntilAnswered(_nodes[p.To])));
 
     private async Task CutBothAsync(int a, int b, bool cut)
     {

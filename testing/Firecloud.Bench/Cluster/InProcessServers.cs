@@ -9,11 +9,11 @@ namespace Firecloud.Bench.Cluster;
 /// <summary>An in-process cluster of four nodes with the product's default storage settings, and clients for it.</summary>
 internal sealed class InProcessServers : IAsyncDisposable
 {
-    private readonly TestCluster _cluster;
+    private readonly InProcessCluster _cluster;
     private readonly List<FirecloudClient> _clients = [];
     private readonly UnreachableCount _unreachable = new();
 
-    private InProcessServers(TestCluster cluster)
+    private InProcessServers(InProcessCluster cluster)
     {
         _cluster = cluster;
         var count = _unreachable;
@@ -39,7 +39,7 @@ internal sealed class InProcessServers : IAsyncDisposable
             akka.loglevel = OFF
             akka.stdout-loglevel = OFF
             """;
-        var servers = new InProcessServers(await TestCluster.StartAsync(settings: settings, folder: folder));
+        var servers = new InProcessServers(await InProcessCluster.StartAsync(settings: settings, folder: folder));
         try
         {
             for (var i = 0; i < clients; i++)

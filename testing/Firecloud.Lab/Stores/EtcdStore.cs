@@ -49,7 +49,10 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
             await using var client = ClientOf(member);
             while (true)
             {
-                var answer = await client.RunAsync(Testing.Checker.Operation.Put(0, $"ready{member}", "1"), TimeSpan.FromSeconds(2));
+                var answer = await client.RunAsync(
+                    Testing.Checker.Operation.Put(0, $"ready{member}", "1"),
+                    TimeSpan.FromSeconds(2)
+                );
                 if (answer.Error is null)
                     break;
                 if (clock.Elapsed > Patience)

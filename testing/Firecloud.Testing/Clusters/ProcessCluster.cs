@@ -1,5 +1,5 @@
 // ProcessCluster.cs - configures, starts and stops nodes that are processes of Firecloud.Host. The integration tests, the
-// benchmarks and the fault lab all use this harness. TestCluster is its in-process counterpart.
+// benchmarks and the fault lab all use this harness. InProcessCluster is its in-process counterpart.
 using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Client;

@@ -1,4 +1,4 @@
-// TestCluster.cs - several nodes in one process: an ActorSystem each, over the real UDP transport, on ports that the system
+// InProcessCluster.cs - several nodes in one process: an ActorSystem each, over the real UDP transport, on ports that the system
 // picked. A crash closes the socket without a word, as a killed process would.
 using System.Text;
 using Akka.Actor;
@@ -13,7 +13,7 @@ using Xunit;
 namespace Firecloud.Testing;
 
 /// <summary>Nodes of one cluster in this process.</summary>
-internal sealed partial class TestCluster : IAsyncDisposable
+internal sealed partial class InProcessCluster : IAsyncDisposable
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
 
@@ -24,7 +24,7 @@ internal sealed partial class TestCluster : IAsyncDisposable
     private TimeProvider _time = TimeProvider.System;
     private readonly ActorSystem?[] _systems;
 
-    private TestCluster(int[] votes, string settings, string? folder, string host, int spares)
+    private InProcessCluster(int[] votes, string settings, string? folder, string host, int spares)
     {
         Count = votes.Length;
         (_host, _folder) = (host, folder);
@@ -65,7 +65,7 @@ internal sealed partial class TestCluster : IAsyncDisposable
     /// <param name="host">How the members are named.</param>
     /// <param name="spares">Machines that may become members.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
-    public static async Task<TestCluster> StartAsync(
+    public static async Task<InProcessCluster> StartAsync(
         int[]? votes = null,
         string settings = "",
         bool onDisk = false,
@@ -77,7 +77,7 @@ internal sealed partial class TestCluster : IAsyncDisposable
     {
         if (onDisk)
             folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
-        var cluster = new TestCluster(votes ?? [2, 1, 1, 1], settings, folder, host, spares) { _ownsFolder = onDisk };
+        var cluster = new InProcessCluster(votes ?? [2, 1, 1, 1], settings, folder, host, spares) { _ownsFolder = onDisk };
         cluster._time = time ?? TimeProvider.System;
         try
         {

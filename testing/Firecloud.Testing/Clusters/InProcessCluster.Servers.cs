@@ -1,11 +1,11 @@
-// TestCluster.Servers.cs - the RESP and HTTP servers of in-process nodes. A server stops together with its node.
+// InProcessCluster.Servers.cs - the RESP and HTTP servers of in-process nodes. A server stops together with its node.
 using System.Collections.Concurrent;
 using Firecloud.Host.Resp;
 using Firecloud.Host.Web;
 
 namespace Firecloud.Testing;
 
-internal sealed partial class TestCluster
+internal sealed partial class InProcessCluster
 {
     private readonly ConcurrentDictionary<int, RespServer> _respServers = [];
     private readonly ConcurrentDictionary<int, WebServer> _webServers = [];
@@ -14,7 +14,7 @@ internal sealed partial class TestCluster
     /// <summary>Starts a cluster with a RESP server on every node.</summary>
     /// <param name="respSettings">HOCON for the section firecloud.resp.</param>
     /// <param name="votes">The votes of each member. The default is 2, 1, 1, 1.</param>
-    public static Task<TestCluster> StartWithRespAsync(string respSettings = "", params int[] votes) =>
+    public static Task<InProcessCluster> StartWithRespAsync(string respSettings = "", params int[] votes) =>
         StartWithRespAsync(respSettings, "", votes);
 
     /// <summary>Starts a cluster with a RESP server on every node.</summary>
@@ -22,7 +22,12 @@ internal sealed partial class TestCluster
     /// <param name="settings">HOCON for other sections.</param>
     /// <param name="votes">The votes of each member. An empty array means 2, 1, 1, 1.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
-    public static async Task<TestCluster> StartWithRespAsync(string respSettings, string settings, int[] votes, TimeProvider? time = null)
+    public static async Task<InProcessCluster> StartWithRespAsync(
+        string respSettings,
+        string settings,
+        int[] votes,
+        TimeProvider? time = null
+    )
     {
         var resp = $"firecloud.resp {{\nlisten = \"127.0.0.1:0\"\nallow-flushall = on\n{respSettings}\n}}";
         var cluster = await StartAsync(votes.Length > 0 ? votes : null, $"{resp}\n{settings}", time: time);
