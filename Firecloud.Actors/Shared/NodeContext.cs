@@ -34,6 +34,8 @@ internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
 {
     private const long SaidEveryMs = 60_000;
 
+    private readonly ManualResetEventSlim _hasPeerResolver = new();
+    private Func<Configuration, IReadOnlyList<Peer>>? _peerResolver;
     private long _saidAt = -SaidEveryMs;
 
     /// <summary>See <see cref="NodeContext.ClusterId"/>.</summary>
@@ -46,8 +48,22 @@ internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
 
     public TimeProvider Time => time;
 
-    /// <summary>Finds the actors of a configuration's members, by place. Set once, when the node's own are there.</summary>
-    public Func<Configuration, IReadOnlyList<Peer>> PeersOf { get; set; } = _ => [];
+    /// <summary>Provides the function that finds the actors of all members. It is called once.</summary>
+    public void SetPeerResolver(Func<Configuration, IReadOnlyList<Peer>> resolver)
+    {
+        _peerResolver = resolver;
+        _hasPeerResolver.Set();
+    }
+
+    /// <summary>Returns the actors of each member of a configuration.</summary>
+    /// <remarks>
+    /// The supervisor can provide the resolver only after it has created its children, and a child may receive a message or a
+    /// timer tick before then. Such a child waits here until the supervisor has finished.
+    /// </remarks>
+    public IReadOnlyList<Peer> PeersOf(Configuration configuration) =>
+        _hasPeerResolver.Wait(TimeSpan.FromMinutes(1))
+            ? _peerResolver!(configuration)
+            : throw new InvalidOperationException("The node's supervisor did not finish starting within one minute.");
 
     public void SayUnreadable(string why)
     {
@@ -68,6 +84,8 @@ internal sealed class NodeContext
 {
     private readonly NodeWide _wide;
     private readonly Codec _codec;
+    private readonly Lazy<IReadOnlyList<Peer>> _peers;
+    private readonly Lazy<IReadOnlyList<Peer>> _others;
 
     /// <param name="settings">The node's.</param>
     /// <param name="record">What the cluster has decided of its members last; null where that is not known yet.</param>
@@ -82,8 +100,8 @@ internal sealed class NodeContext
         (Settings, Record, Boot, _wide) = (settings, record, boot, wide);
         var configuration = record.Configuration;
         _codec = new Codec(configuration.Members.Count, configuration.Shards, configuration.Epoch);
-        Peers = wide.PeersOf(configuration);
-        Others = [.. Peers.Where((p, i) => i != Self && p != Peer.Nobody)];
+        _peers = new(() => wide.PeersOf(configuration));
+        _others = new(() => [.. Peers.Where((p, i) => i != Self && p != Peer.Nobody)]);
     }
 
     /// <summary>Firecloud's own, without the commit.</summary>
@@ -112,10 +130,10 @@ internal sealed class NodeContext
     public TimeProvider Time => _wide.Time;
 
     /// <summary>By place; the own entry holds local references.</summary>
-    public IReadOnlyList<Peer> Peers { get; private set; }
+    public IReadOnlyList<Peer> Peers => _peers.Value;
 
     /// <summary>Every member but this node, and free places.</summary>
-    public IReadOnlyList<Peer> Others { get; private set; }
+    public IReadOnlyList<Peer> Others => _others.Value;
 
     /// <summary>The same node when the cluster has decided anew.</summary>
     public NodeContext Next(ConfigurationRecord record) => new(Settings, record, Boot, _wide);
@@ -127,12 +145,7 @@ internal sealed class NodeContext
 
     /// <summary>Sets what finds the peers, once, when the node's own actors are there.</summary>
     /// <param name="peersOf">By place, of any configuration.</param>
-    public void SetPeers(Func<Configuration, IReadOnlyList<Peer>> peersOf)
-    {
-        _wide.PeersOf = peersOf;
-        Peers = peersOf(Configuration);
-        Others = [.. Peers.Where((p, i) => i != Self && p != Peer.Nobody)];
-    }
+    public void SetPeers(Func<Configuration, IReadOnlyList<Peer>> peersOf) => _wide.SetPeerResolver(peersOf);
 
     /// <summary>The cluster that this node belongs to; 0 while it belongs to none. Set once.</summary>
     public ulong ClusterId

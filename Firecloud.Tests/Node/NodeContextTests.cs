@@ -1,0 +1,31 @@
+using Akka.Configuration;
+using Akka.Event;
+using Firecloud.Actors.Settings;
+using Firecloud.Actors.Shared;
+using Xunit;
+
+namespace Firecloud.Tests.Node;
+
+public sealed class NodeContextTests
+{
+    // A node that restarted during a membership change used to crash if its master actor ran before the peers were set.
+    [Fact]
+    public void Peers_are_complete_for_an_actor_that_runs_before_the_supervisor_has_set_them()
+    {
+        var config = ConfigurationFactory.ParseString(
+            "firecloud.node = 0\nfirecloud.members = [\"a:1\", \"b:1\"]\nfirecloud.votes = [1, 1]"
+        );
+        var node = new NodeContext(NodeSettings.From(config), record: null, boot: 1, NoLogger.Instance, TimeProvider.System);
+        var nextEpoch = node.Next(node.Record);
+        var peersSeen = -1;
+        var actor = new Thread(() => peersSeen = node.Peers.Count);
+        actor.Start();
+        while ((actor.ThreadState & (ThreadState.WaitSleepJoin | ThreadState.Stopped)) == 0)
+            Thread.Yield();
+
+        node.SetPeers(configuration => [.. configuration.Members.Select(_ => Peer.Nobody)]);
+
+        actor.Join();
+        Assert.Equal((2, 2), (peersSeen, nextEpoch.Peers.Count));
+    }
+}
