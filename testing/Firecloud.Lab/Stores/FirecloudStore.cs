@@ -98,9 +98,15 @@ internal sealed class FirecloudStore : LabStore
     private async Task OrderAsync(int about, MemberRequest order)
     {
         await using var client = await ConnectAsync();
-        var reply = await client.Nodes.OrderAsync(Addresses[about == 1 ? 2 : 1], order, TimeSpan.FromSeconds(10));
-        if (!reply.Done)
-            throw new InvalidOperationException(reply.Message);
+        for (var clock = Stopwatch.StartNew(); ; await Task.Delay(100))
+        {
+            var reply = await client.Nodes.OrderAsync(Addresses[about == 1 ? 2 : 1], order, TimeSpan.FromSeconds(10));
+            if (reply.Done)
+                return;
+            // The cluster refuses a command while the previous change waits for a node that is still starting.
+            if (reply.IsUnknown || clock.Elapsed > Patience)
+                throw new InvalidOperationException(reply.Message);
+        }
     }
 
     public override ILabClient ClientOf(int member) => new RespLabClient(Network.Address(member), RespPort);
