@@ -123,8 +123,8 @@ run_tests() {
     fi
 }
 
-# The tests start hundreds of short-lived processes, which never recover the cost of profiling and early recompilation.
-export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 # hexadecimal
+# These settings speed up the compiler. testing/tests.runsettings explains them and applies them to the tests.
+export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 DOTNET_EnableWriteXorExecute=0
 
 need_sdk
 if [[ -n "$integration" ]]; then install_packages & fi

@@ -134,6 +134,8 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
     [Fact]
     public async Task Web_sample()
     {
+        // The README sample uses the same counter.
+        Assert.True((await shared.Cluster.Client.DeleteAsync("visits")).IsDone);
         var url = $"http://127.0.0.1:{FreePorts.Tcp(1)[0]}";
         await using var app = ServerProcess.Start(
             PackedSamples.Dotnet(

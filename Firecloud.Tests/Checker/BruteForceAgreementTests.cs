@@ -10,9 +10,15 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
 {
     private const int Seed = 20_26;
 
+    [Theory, Trait("Category", "Soak")]
+    [InlineData(false, 7)]
+    [InlineData(true, 5)]
+    public void Checker_and_brute_force_agree_on_many_histories(bool versions, int operations) =>
+        Checker_and_brute_force_agree(versions, histories: 8_000, operations);
+
     [Theory]
-    [InlineData(false, 8_000, 7)]
-    [InlineData(true, 8_000, 5)]
+    [InlineData(false, 2_000, 7)]
+    [InlineData(true, 2_000, 5)]
     public void Checker_and_brute_force_agree(bool versions, int histories, int operations)
     {
         var (right, wrong, onlyByVersion) = (0, 0, 0);

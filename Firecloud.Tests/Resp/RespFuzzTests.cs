@@ -49,9 +49,14 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
     ];
 
     [Fact]
-    public void Any_bytes_are_parsed_the_same_however_they_are_cut()
+    public void Any_bytes_are_parsed_the_same_however_they_are_cut() => Fuzz(defaultCases: 40_000);
+
+    [Fact, Trait("Category", "Soak")]
+    public void Parser_result_is_independent_of_fragmentation_for_200_000_inputs() => Fuzz(defaultCases: 200_000);
+
+    private void Fuzz(int defaultCases)
     {
-        var cases = Number("FIRECLOUD_FUZZ_CASES", 200_000);
+        var cases = Number("FIRECLOUD_FUZZ_CASES", defaultCases);
         var first = Number("FIRECLOUD_FUZZ_SEED", Environment.TickCount64 & 0xffffff);
         output.WriteLine($"FIRECLOUD_FUZZ_SEED={first} FIRECLOUD_FUZZ_CASES={cases}");
         for (var seed = first; seed < first + cases; seed++)

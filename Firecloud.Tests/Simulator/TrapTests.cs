@@ -14,7 +14,16 @@ public sealed class TrapTests(ITestOutputHelper output)
 
     // The search for a rarely detected mutant starts at a seed that has detected it before. If a protocol change invalidates
     // the seed, the search only takes longer, and the test output shows the new seed.
-    private static readonly Dictionary<string, ulong> FirstSeeds = new() { };
+    private static readonly Dictionary<string, ulong> FirstSeeds = new()
+    {
+        ["earlytoken"] = 99,
+        ["evictinflight"] = 586,
+        ["jump"] = 1224,
+        ["nosettle"] = 301,
+        ["oldchunk"] = 118,
+        ["oldlineage"] = 699,
+        ["readdold"] = 258,
+    };
 
     public static TheoryData<string> Scripted => [.. Scripts.ByName.Keys];
 

@@ -100,13 +100,18 @@ public sealed class RocksLostEndTests : IDisposable
 
     // RocksDB alone takes many of these for a batch cut short and drops it with everything behind.
     [Fact]
-    public async Task Any_flipped_byte_of_the_logs_end_is_damage_or_changes_nothing()
+    public Task Any_flipped_byte_of_the_logs_end_is_damage_or_changes_nothing() => FlipLogBytesAsync(positions: 80);
+
+    [Fact, Trait("Category", "Soak")]
+    public Task Store_detects_a_flipped_log_byte_at_400_positions() => FlipLogBytesAsync(positions: 400);
+
+    private async Task FlipLogBytesAsync(int positions)
     {
         await FillAsync();
         _bench.Crash();
         var (file, length) = (Log(), new FileInfo(Log()).Length);
         var bytes = File.ReadAllBytes(file);
-        var (found, step) = (0, (int)length / 400);
+        var (found, step) = (0, (int)length / positions);
         for (var at = 0; at < length; at += step)
         {
             _bench.Back();
@@ -124,7 +129,7 @@ public sealed class RocksLostEndTests : IDisposable
                 found++;
             }
         }
-        Assert.True(found > 350, $"{found} found of 400");
+        Assert.True(found > positions * 7 / 8, $"{found} found of {positions}");
     }
 
     [Fact]
