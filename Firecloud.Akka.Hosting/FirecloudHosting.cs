@@ -10,11 +10,11 @@ namespace Firecloud.Hosting;
 /// <summary>Firecloud in an ActorSystem that Akka.Hosting builds.</summary>
 public static class FirecloudHosting
 {
-    /// <summary>Says where the nodes are. The system itself stays as it is: see <see cref="FirecloudClient"/>.</summary>
-    /// <param name="builder">The system's.</param>
-    /// <param name="nodes">host:port of one node or more; the others are learnt from it.</param>
+    /// <summary>Sets the nodes' addresses without changing the system's remoting. See <see cref="FirecloudClient"/>.</summary>
+    /// <param name="builder">The builder of the actor system.</param>
+    /// <param name="nodes">The host:port of one or more nodes. The client discovers the other nodes.</param>
     /// <param name="options">The client options. Only Secret, AllowInsecure and FastPath are used.</param>
-    /// <param name="lease">The times of <see cref="FirecloudLease"/>, where Akka's are not wanted.</param>
+    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use Akka's.</param>
     public static AkkaConfigurationBuilder WithFirecloud(
         this AkkaConfigurationBuilder builder,
         IEnumerable<string> nodes,
@@ -35,7 +35,7 @@ public static class FirecloudHosting
     /// <summary>
     /// Runs a node in this system. The system then speaks over UDP, with its own cluster too, and has one name on all nodes.
     /// </summary>
-    /// <param name="builder">The system's.</param>
+    /// <param name="builder">The builder of the actor system.</param>
     /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference.md.</param>
     /// <exception cref="ConfigurationException">A setting can't work.</exception>
     public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)

@@ -72,8 +72,8 @@ public sealed class FrameWays
     }
 
     /// <summary>
-    /// Whether who is at an address has taken most of what was sent there. More would go to Akka, which keeps whatever it is
-    /// given.
+    /// Returns true if the peer at an address has received most of the data sent to it. Further frames would otherwise
+    /// wait in Akka's unbounded mailboxes.
     /// </summary>
     /// <remarks>With the fast path enabled no backlog is allowed, because the fast path resumes only when it is empty.</remarks>
     internal bool HasRoom(Address address) => HandleTo(address)?.HasRoom(IsEnabled ? 0 : MaxBacklogBytes) ?? true;

@@ -44,7 +44,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new WaitingReplies(ways.HasRoom, (gateway, batch) =>
         {
             _traces.End(batch);
-            // A request that Akka delivered has a plain reference as its sender. HasRoom counts only frames sent through To.
+            // The sender of a request that Akka delivered is a plain actor reference. Wrap it with FrameWays.To, because
+            // HasRoom counts only the frames that are sent through a wrapped reference.
             _node.EncodeToSend(batch).SendTo(ways.To(gateway), Self);
         });
         _ownership = new OwnershipTracker(node.Configuration.Shards);

@@ -27,8 +27,8 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
     );
 }
 
-/// <summary>What is one for all actors of a node, whatever epoch each of them is in. Any thread.</summary>
-/// <param name="log">Where it is said that a message could not be read.</param>
+/// <summary>The state that all actors of a node share, regardless of each actor's epoch. Thread-safe.</summary>
+/// <param name="log">The log for messages that cannot be decoded.</param>
 /// <param name="time">The clock of the node.</param>
 internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
 {
@@ -48,7 +48,7 @@ internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
 
     public TimeProvider Time => time;
 
-    /// <summary>Provides the function that finds the actors of all members. It is called once.</summary>
+    /// <summary>Sets the function that finds the actors of all members. Call this method only once.</summary>
     public void SetPeerResolver(Func<Configuration, IReadOnlyList<Peer>> resolver)
     {
         _peerResolver = resolver;

@@ -4,7 +4,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>What is asked for at one moment is more than a node's memory holds.</summary>
+/// <summary>Sends concurrent requests whose total data exceeds a node's heap.</summary>
 /// <remarks>The data must exceed the smallest heap that a node accepts, so these tests have no short form.</remarks>
 [Trait("Category", "Soak")]
 public sealed class LargeAnswersTests(ITestOutputHelper output)

@@ -12,10 +12,10 @@ using EntryVersion = Firecloud.Protocol.EntryVersion;
 
 namespace Firecloud.IntegrationTests.Resp;
 
-/// <summary>Some clients, one history.</summary>
-/// <param name="port">Of a node that is up; 0 where it is not.</param>
-/// <param name="nodes">How many nodes.</param>
-/// <param name="seed">Of the choice of commands and keys.</param>
+/// <summary>Runs pipelining clients that record one shared history.</summary>
+/// <param name="port">Returns a node's port, or 0 if the node is down.</param>
+/// <param name="nodes">The number of nodes.</param>
+/// <param name="seed">The seed that selects commands and keys.</param>
 /// <param name="isThrottled">Whether the clients slow down while the test waits for something other than their progress.</param>
 internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bool isThrottled = false)
 {

@@ -37,7 +37,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         async Task StartAndExpectWaitingAsync()
         {
             Start(0, 1, 2, 3);
-            // Each node names all others, which shows that the nodes have met and still do not bootstrap.
+            // Each node's status lists all other nodes, so they have exchanged heartbeats and still do not bootstrap.
             await AwaitAllStatusesAsync(s =>
                 s is { State: "waiting", Cluster: null, Store.SetAside.Count: 1 }
                 && s.Why!.Contains("this node (it ", StringComparison.Ordinal)

@@ -82,7 +82,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
             await _cluster.DisposeAsync();
     }
 
-    /// <summary>Starts a cluster and waits until all members vote. The parameters are those of the in-process harness.</summary>
+    /// <summary>Starts an <see cref="InProcessCluster"/> and waits until all members vote.</summary>
     protected async Task StartClusterAsync(string settings = "", bool onDisk = false, int spares = 0, int[]? votes = null)
     {
         _cluster = await InProcessCluster.StartAsync(
@@ -124,7 +124,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>Returns the probe in a node's current ActorSystem.</summary>
     protected TestProbe Probe(int node) => _probes[node];
 
-    /// <summary>Waits until an event describes a node's current or future state. Earlier events are discarded.</summary>
+    /// <summary>Waits for a matching event about a node's current or later state. Older events are discarded.</summary>
     protected async Task<T> AwaitEventAsync<T>(int node, Predicate<T> isMatch)
         where T : INodeEvent
     {
@@ -263,7 +263,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected ActorSelection NodeActor(int node, string child = "") =>
         Cluster.System(node).ActorSelection($"/user/{ActorNames.Node}/{child}".TrimEnd('/'));
 
-    /// <summary>Creates a load that runs slowly outside its bursts, so that its cost depends on operation counts.</summary>
+    /// <summary>Creates a load that is throttled between bursts, so that long waits use little CPU time.</summary>
     private protected CheckedLoad CreateLoad(IReadOnlyList<FirecloudClient> clients, int keys = 40)
     {
         var seed = Random.Shared.Next();

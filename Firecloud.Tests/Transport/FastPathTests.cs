@@ -202,8 +202,8 @@ public sealed class FastPathTests
         return value;
     }
 
-    // A ghost stands in for Akka's reference when sending. When receiving, only the fast path could find the ghost, whereas
-    // Akka finds the real recorder at the same path.
+    // A ghost is a fake actor reference. When sending, it replaces Akka's reference. When receiving, only the fast path could
+    // find the ghost, whereas Akka finds the real recorder at the same path.
     private static async Task AssertAkkaCarriesFramesAsync(UdpSystem node)
     {
         await using var peer = UdpSystem.Start(hocon: FrameWaysTests.Frames);

@@ -26,8 +26,8 @@ public class LaneTests(ITestOutputHelper output)
     }
 
     /// <summary>Transfers 16 MiB and measures pings during the transfer.</summary>
-    /// <param name="underWay">Pieces not yet answered.</param>
-    /// <returns>Median and most of the pings, microseconds; most bytes seen waiting in the transport.</returns>
+    /// <param name="underWay">The max number of chunks in flight.</param>
+    /// <returns>The median and max ping time in microseconds, and the max number of bytes queued in the transport.</returns>
     private async Task<(double Median, double Most, long Queued)> PingWhile(int underWay)
     {
         await using var a = UdpSystem.Start();

@@ -10,11 +10,11 @@ using Firecloud.Transport.Sealing;
 namespace Firecloud.Transport.Handshakes;
 
 /// <summary>What a session would be.</summary>
-/// <param name="Hello">What the peer says of itself.</param>
-/// <param name="Own">What this side says.</param>
+/// <param name="Hello">The peer's handshake fields.</param>
+/// <param name="Own">The local handshake fields.</param>
 /// <param name="Token">The session's.</param>
 /// <param name="Seal">The session's.</param>
-/// <param name="Secret">Under which it is agreed on; null for none.</param>
+/// <param name="Secret">The secret of the key agreement, or null for none.</param>
 /// <param name="SinceUs">When it was made, microseconds.</param>
 internal sealed record Candidate(Hello Hello, Hello Own, ulong Token, ISeal Seal, SecretKey? Secret, long SinceUs);
 
@@ -49,13 +49,13 @@ internal sealed class Candidates(UdpNode node, PeerLink link)
         return null;
     }
 
-    /// <summary>What a session with a peer would be.</summary>
-    /// <param name="hello">What the peer says of itself.</param>
-    /// <param name="own">What this side says.</param>
+    /// <summary>Derives a candidate session with a peer.</summary>
+    /// <param name="hello">The peer's handshake fields.</param>
+    /// <param name="own">The local handshake fields.</param>
     /// <param name="pair">The local ephemeral key pair, or null if no secret is configured.</param>
-    /// <param name="secret">Under which it is agreed on; null for none.</param>
+    /// <param name="secret">The secret of the key agreement, or null for none.</param>
     /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Null when the peer's key is none.</returns>
+    /// <returns>The candidate, or null if the peer's key is invalid.</returns>
     public Candidate? Make(in Hello hello, in Hello own, KeyPair? pair, SecretKey? secret, long nowUs)
     {
         var token = Hello.Token(node.Boot, own.Number, hello.Boot, hello.Number);

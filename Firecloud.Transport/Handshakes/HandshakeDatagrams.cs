@@ -13,7 +13,7 @@ namespace Firecloud.Transport.Handshakes;
 /// <param name="versions">The protocol versions to advertise.</param>
 /// <param name="boot">This process's incarnation.</param>
 /// <param name="address">Akka's address of this node.</param>
-/// <param name="network">Carries them.</param>
+/// <param name="network">The network that carries the datagrams.</param>
 internal sealed class HandshakeDatagrams(
     UdpSettings settings,
     VersionRange versions,
@@ -27,8 +27,8 @@ internal sealed class HandshakeDatagrams(
     /// <summary>Bytes of the trailer.</summary>
     public int Overhead => _seal?.Overhead ?? ChecksumSeal.Instance.Overhead;
 
-    /// <summary>What this node says of itself.</summary>
-    /// <param name="number">Of the attempt.</param>
+    /// <summary>Returns the local handshake fields.</summary>
+    /// <param name="number">The nonce of the attempt.</param>
     /// <param name="pair">The ephemeral key pair, or null if no secret is configured.</param>
     public Hello Introduce(ulong number, KeyPair? pair) =>
         new Hello(boot, number, 0, 0, settings.ReceiveWindowBytes, address)

@@ -39,7 +39,8 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // Without an association nothing reports when this frame is written, so the next frame must follow it through Akka.
+        // Without an association, nothing reports that this frame was written. A new backlog, which never empties, therefore
+        // sends the next frame through Akka too and keeps the frames in order.
         var backlog = ways.HandleTo(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

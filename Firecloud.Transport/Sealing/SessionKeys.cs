@@ -1,4 +1,4 @@
-// SessionKeys.cs - from what the keys of a session come, and the keys themselves.
+// SessionKeys.cs - the keys of a session and their derivation.
 //
 // SECRECY  The derivation follows the Noise pattern NNpsk0 (noiseprotocol.org/noise.html, sections 7 and 9). The secret seals
 //          the handshake (psk), each side sends a fresh X25519 key in it (e, e), and HKDF-Extract mixes their shared value (ee)
@@ -30,7 +30,7 @@ internal sealed class SessionKeys : IDisposable
     private readonly byte[] _root;
     private readonly byte[] _info;
 
-    /// <param name="secret">The secret under which the sender agreed.</param>
+    /// <param name="secret">The secret that the sender used in the handshake.</param>
     /// <param name="agreement">The key agreement from the sender's point of view.</param>
     public SessionKeys(SecretKey secret, Agreement agreement)
     {

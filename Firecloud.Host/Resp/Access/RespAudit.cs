@@ -5,9 +5,9 @@ using Firecloud.Transport.Logs;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Writes to the log who changed or administered what. Values are never in it.</summary>
-/// <param name="kind">What is noted.</param>
-/// <param name="log">The node's.</param>
+/// <summary>Writes an audit log of writes and admin commands. The log never contains values.</summary>
+/// <param name="kind">Selects the commands to log.</param>
+/// <param name="log">The node's log.</param>
 /// <param name="time">The clock that limits the rate of warnings.</param>
 internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvider time)
 {

@@ -35,7 +35,7 @@ internal sealed class RespUsers
     private readonly HashSet<string> _wrong = [];
     private readonly Dictionary<IPAddress, LoginSource> _sources = [];
 
-    /// <param name="users">Of the settings.</param>
+    /// <param name="users">The configured users.</param>
     /// <param name="time">The clock that measures the delays after failed logins.</param>
     public RespUsers(IReadOnlyList<RespUserSettings> users, TimeProvider time)
     {

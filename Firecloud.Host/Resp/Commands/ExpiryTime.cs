@@ -28,10 +28,10 @@ internal readonly record struct TimeForm(long UnitMs, bool IsAbsolute)
         : CommandCall.Is(option, "PXAT") ? MillisecondsSince1970
         : null;
 
-    /// <summary>The time that a number stands for.</summary>
-    /// <param name="number">Any.</param>
+    /// <summary>Converts a command argument to an expiry time.</summary>
+    /// <param name="number">The argument, in the unit of this option.</param>
     /// <param name="clock">The clock against which a relative time is checked for overflow.</param>
-    /// <returns>Null where it is out of range.</returns>
+    /// <returns>The expiry time, or null if it is out of range.</returns>
     public ExpiryTime? At(long number, TimeProvider clock)
     {
         if (number > long.MaxValue / UnitMs || number < long.MinValue / UnitMs)

@@ -25,7 +25,7 @@ internal interface IKeyFollower
 }
 
 /// <summary>The watches of one server.</summary>
-/// <param name="client">Reads at this node, and at others while this one can't.</param>
+/// <param name="client">Reads from the local node, or from other nodes while the local node cannot serve.</param>
 /// <param name="time">The clock that measures how long a released prefix still counts against a quota.</param>
 /// <param name="warn">Logs the reason why a watch failed.</param>
 internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time, Action<string>? warn = null) : IDisposable

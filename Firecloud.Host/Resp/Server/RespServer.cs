@@ -136,11 +136,11 @@ internal sealed class RespServer : IAsyncDisposable
     public static PlaceCounts ConnectionLimits(RespSettings settings) =>
         PlaceCounts.For(settings, OpenFiles.Limit(), OpenFiles.InUse() + OpenFiles.OfStore + WebServer.MostConnections);
 
-    /// <summary>Starts to listen where the node's settings say.</summary>
-    /// <param name="system">For its log.</param>
+    /// <summary>Starts listening on the address in the node's settings.</summary>
+    /// <param name="system">The actor system, which provides the log.</param>
     /// <param name="node">The node; its settings name an address.</param>
     /// <exception cref="RespStartException">The address or the certificates can't be used; the message says why.</exception>
-    /// <param name="users">Those of the settings, shared with the node's other doors; null: its own.</param>
+    /// <param name="users">The users shared with the node's other listeners, or null to load them from the settings.</param>
     /// <param name="time">The clock of the server, or null to use the clock of the actor system.</param>
     public static async Task<RespServer> StartAsync(
         ActorSystem system,

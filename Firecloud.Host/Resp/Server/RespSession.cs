@@ -6,7 +6,7 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Host.Resp;
 
 /// <summary>
-/// What is known of one client. Changed by its own commands only; CLIENT LIST of others reads it a moment late.
+/// The state of one client connection. Only that client's commands change it, so CLIENT LIST may read stale values.
 /// </summary>
 /// <param name="time">The clock of the server.</param>
 internal sealed class RespSession(TimeProvider time)

@@ -4,10 +4,10 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Host.Resp;
 
 /// <summary>
-/// Warns of one kind of thing that strangers can cause as often as they like: at most every ten seconds, with the number so far.
+/// Logs one kind of warning that unauthenticated clients can trigger, at most every ten seconds and with the count so far.
 /// </summary>
-/// <param name="log">The node's.</param>
-/// <param name="id">The number of its lines.</param>
+/// <param name="log">The node's log.</param>
+/// <param name="id">The log event ID of the warning.</param>
 /// <param name="time">The clock that measures the interval between warnings.</param>
 internal sealed class SeldomWarning(ILoggingAdapter log, int id, TimeProvider time)
 {

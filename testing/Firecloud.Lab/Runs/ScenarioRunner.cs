@@ -21,10 +21,10 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
     /// <summary>A HOCON file with further settings of Firecloud's nodes; null for none.</summary>
     public string? Settings { get; init; }
 
-    /// <summary>Runs one.</summary>
-    /// <param name="scenario">Already without the nodes that there are not.</param>
-    /// <param name="seed">Of the load.</param>
-    /// <param name="stop">Ends it early.</param>
+    /// <summary>Runs one scenario.</summary>
+    /// <param name="scenario">The scenario, which must name only nodes that exist.</param>
+    /// <param name="seed">The seed of the load.</param>
+    /// <param name="stop">Cancels the run.</param>
     /// <exception cref="InvalidOperationException">The lab itself failed.</exception>
     /// <exception cref="TimeoutException">The nodes did not start serving before the timeout.</exception>
     public async Task<ScenarioResult> RunAsync(Scenario scenario, int seed, CancellationToken stop)

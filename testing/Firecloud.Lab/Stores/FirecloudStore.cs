@@ -88,13 +88,13 @@ internal sealed class FirecloudStore : LabStore
         return OrderAsync(member, new MemberRequest(MemberOrder.Remove, beside ? _beside : Addresses[member], ""));
     }
 
-    /// <summary>Who was removed becomes a member again.</summary>
+    /// <summary>Adds a removed node to the cluster again.</summary>
     public override Task ReplaceAsync(int member) =>
         _removed.Remove(member)
             ? OrderAsync(member, new MemberRequest(MemberOrder.Add, "", Addresses[member], 1))
             : Task.CompletedTask;
 
-    // At another member than the one that it is about. The cluster goes on by itself.
+    // Sends the command to a member that it does not affect. The cluster then completes the change automatically.
     private async Task OrderAsync(int about, MemberRequest order)
     {
         await using var client = await ConnectAsync();

@@ -1,5 +1,5 @@
-// CheckedLoad.cs - clients of the library that read and write while something happens to the nodes; every call and answer is
-// recorded, and at the end the history is checked.
+// CheckedLoad.cs - runs clients that read and write while a test injects faults. Every call and its result are recorded,
+// and the history is checked at the end.
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
@@ -12,7 +12,7 @@ namespace Firecloud.Testing;
 /// <param name="Done">Operations done.</param>
 /// <param name="Refused">Operations refused.</param>
 /// <param name="Unknown">Operations of which nothing is known.</param>
-/// <param name="LongestMs">The longest that any client waited for an answer.</param>
+/// <param name="LongestMs">The longest that any client waited for a response.</param>
 internal sealed record LoadResult(int Done, int Refused, int Unknown, double LongestMs)
 {
     public override string ToString() =>

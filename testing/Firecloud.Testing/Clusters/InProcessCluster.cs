@@ -58,12 +58,12 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     /// <summary>How many members there are from the beginning.</summary>
     public int Count { get; }
 
-    /// <param name="votes">By member.</param>
-    /// <param name="settings">More of them, in HOCON.</param>
-    /// <param name="onDisk">In a folder that goes with the cluster.</param>
-    /// <param name="folder">In this one, below node-0, node-1, …; it stays.</param>
-    /// <param name="host">How the members are named.</param>
-    /// <param name="spares">Machines that may become members.</param>
+    /// <param name="votes">The votes of each member.</param>
+    /// <param name="settings">Additional HOCON settings.</param>
+    /// <param name="onDisk">Whether the nodes store their records in a temporary directory.</param>
+    /// <param name="folder">The parent of the data directories node-0, node-1 and so on. It is not deleted.</param>
+    /// <param name="host">The host name in the members' addresses.</param>
+    /// <param name="spares">The number of spare nodes that may become members.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
     public static async Task<InProcessCluster> StartAsync(
         int[]? votes = null,

@@ -103,7 +103,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
         return cluster.StartAllAsync();
     }
 
-    /// <summary>Returns the latest process of a node.</summary>
+    /// <summary>Returns the most recently started process of a node.</summary>
     public ServerProcess Node(int node) => _nodes[node];
 
     /// <summary>Returns the data directory of a node. Its parent belongs to that node alone and can be a mount point.</summary>
