@@ -121,6 +121,19 @@ public sealed class FastPathTests
     }
 
     [Fact]
+    public void Backlog_counts_only_unserialized_frames_while_it_never_becomes_empty()
+    {
+        var backlog = new AkkaBacklog();
+        Frame[] frames = [new(new byte[100]), new(new byte[20]), new(new byte[3])];
+        foreach (var frame in frames)
+            backlog.Send(ActorRefs.Nobody, frame, null);
+
+        frames[0].Serialize();
+
+        Assert.Equal(23, backlog.Bytes);
+    }
+
+    [Fact]
     public void Backlog_empties_when_its_last_frame_is_written_whichever_thread_serialized_it()
     {
         var (backlog, first, last) = (new AkkaBacklog(), new Frame("first"u8.ToArray()), new Frame("last"u8.ToArray()));

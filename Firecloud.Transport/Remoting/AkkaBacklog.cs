@@ -9,6 +9,7 @@ namespace Firecloud.Transport.Remoting;
 internal sealed class AkkaBacklog
 {
     private readonly Lock _gate = new();
+    private readonly Queue<Frame> _unserialized = [];
     private volatile Frame? _last;
     private long _bytes;
 
@@ -17,7 +18,19 @@ internal sealed class AkkaBacklog
 
     /// <summary>An upper bound on the bytes of frames that Akka has not serialized yet.</summary>
     /// <remarks>Serialized frames do not count, because Akka drops an oversized frame after serializing it.</remarks>
-    public long Bytes => _last is { IsSerialized: false } ? Volatile.Read(ref _bytes) : 0;
+    public long Bytes
+    {
+        get
+        {
+            if (IsEmpty)
+                return 0;
+            lock (_gate)
+            {
+                RemoveSerialized();
+                return _bytes;
+            }
+        }
+    }
 
     /// <summary>Sends a frame through Akka.Remote and adds it to the backlog.</summary>
     /// <param name="recipient">Akka's own reference to the remote actor.</param>
@@ -28,7 +41,9 @@ internal sealed class AkkaBacklog
         // The lock ensures that the frame recorded last is also the last one in Akka's mailbox.
         lock (_gate)
         {
-            Volatile.Write(ref _bytes, Bytes + frame.Bytes.Length);
+            RemoveSerialized();
+            _unserialized.Enqueue(frame);
+            _bytes += frame.Bytes.Length;
             _last = frame;
             recipient.Tell(frame, sender);
         }
@@ -41,8 +56,16 @@ internal sealed class AkkaBacklog
             return;
         lock (_gate)
         {
+            RemoveSerialized();
             if (ReferenceEquals(_last, last))
                 _last = null;
         }
+    }
+
+    // Akka serializes frames in order. Once it has serialized the last frame, it has serialized or dropped every earlier one.
+    private void RemoveSerialized()
+    {
+        while (_unserialized.TryPeek(out var frame) && (frame.IsSerialized || _last is { IsSerialized: true }))
+            _bytes -= _unserialized.Dequeue().Bytes.Length;
     }
 }
