@@ -124,7 +124,7 @@ run_tests() {
 }
 
 # These settings speed up the compiler. testing/tests.runsettings explains them and applies them to the tests.
-export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400 DOTNET_EnableWriteXorExecute=0
+export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400
 
 need_sdk
 if [[ -n "$integration" ]]; then install_packages & fi

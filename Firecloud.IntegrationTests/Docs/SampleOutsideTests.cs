@@ -109,8 +109,13 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
         var bytes = new DirectoryInfo(Path.GetDirectoryName(program)!).EnumerateFiles("*.dll").Sum(file => file.Length);
         Assert.InRange(bytes, 1, 10_000_000); // what every application carries for the client
         CheckConsole(await PackedSamples.RunAsync(samples.Folder, program, _node));
+    }
 
-        // Native code (PublishAot) has neither what was trimmed away nor a compiler at run time. Building it takes over a minute.
+    // Trimming without dynamic code has the same restrictions as Native AOT and builds faster. It still takes about a minute,
+    // so the default run relies on the trimming and AOT analyzers of the solution build.
+    [Fact, Trait("Category", "Soak")]
+    public async Task Console_sample_runs_when_it_is_trimmed()
+    {
         var published = await PackedSamples.RunAsync(
             Path.Combine(samples.Folder, "console"),
             [

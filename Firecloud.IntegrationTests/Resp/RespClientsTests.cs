@@ -29,7 +29,8 @@ public sealed class RespClientsTests
     [Fact]
     public async Task Redis_benchmark_runs_to_its_end()
     {
-        await using var cluster = await InProcessCluster.StartWithRespAsync();
+        // The benchmark keeps about 10,000 writes in flight, which a busy machine cannot complete within the default timeout.
+        await using var cluster = await InProcessCluster.StartWithRespAsync("", "firecloud.request-timeout = 60 s", []);
         var run = await Command.RunAsync(
             Command.Program(
                 "redis-benchmark",

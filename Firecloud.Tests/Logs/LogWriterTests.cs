@@ -31,8 +31,10 @@ public sealed class LogWriterTests
         output.Gate.Reset();
         var writer = new LogWriter(() => output);
         var line = new string('x', 1000);
+        writer.Write(line);
+        Assert.True(SpinWait.SpinUntil(() => output.HasBeenCalled, Patience));
         // With an output that blocked its writers this would never end.
-        for (var i = 0; i < 2000; i++)
+        for (var i = 1; i < 2000; i++)
             writer.Write(line);
         Assert.InRange(writer.Dropped, 900, 1999);
         writer.Flush(TimeSpan.FromMilliseconds(1));
@@ -92,6 +94,7 @@ public sealed class LogWriterTests
     private sealed class Output : MemoryStream
     {
         public volatile bool IsFull;
+        public volatile bool HasBeenCalled;
 
         public ManualResetEventSlim Gate { get; } = new(true);
 
@@ -106,6 +109,7 @@ public sealed class LogWriterTests
 
         public override void Write(byte[] buffer, int offset, int count)
         {
+            HasBeenCalled = true;
             Gate.Wait();
             if (IsFull)
                 throw new IOException("no room");

@@ -90,7 +90,7 @@ public abstract class MissionTests(ITestOutputHelper output, string fastPath)
     }
 
     [Fact]
-    public async Task Any_single_node_may_fail()
+    public async Task The_cluster_serves_while_any_single_node_is_down()
     {
         await StartClusterAsync();
         await PutAsync(3, "before", "kept");

@@ -29,6 +29,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>The limit for every wait. It is generous because other tests may saturate the machine.</summary>
     protected const int TimeoutMs = 60_000;
 
+    /// <summary>The time within which a node that has a quorum must complete a request, including a failover.</summary>
+    protected const int RequestTimeoutMs = 5000;
+
     /// <summary>Settings under which nodes neither suspect a silent member nor fail over during a test.</summary>
     protected const string NoFailover = """
         akka.remote.firecloud-udp { suspect-after = 60 s, unreachable-after = 60 s }
@@ -176,7 +179,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected Task EventuallyAsync(Action assertion) => AwaitAssertAsync(assertion, Timeout, PollInterval);
 
     /// <summary>Sends one request from a node's probe to the node and returns the result, whatever its kind.</summary>
-    protected async Task<OperationResult> SendAsync(int node, string key, Operation operation, int timeoutMs = TimeoutMs)
+    protected async Task<OperationResult> SendAsync(int node, string key, Operation operation, int timeoutMs = RequestTimeoutMs)
     {
         var probe = Probe(node);
         NodeActor(node).Tell(new ProbeRequest(probe, new Key(key), operation, timeoutMs), probe);
@@ -281,7 +284,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     {
         var clock = Stopwatch.StartNew();
         var result = await send();
-        while (result is { Kind: ResultKind.Refused, Reason: RefusalReason.NoQuorum } && clock.Elapsed < Timeout)
+        while (
+            result is { Kind: ResultKind.Refused, Reason: RefusalReason.NoQuorum } && clock.ElapsedMilliseconds < RequestTimeoutMs
+        )
         {
             await Task.Delay(PollInterval);
             result = await send();
@@ -302,7 +307,10 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
             Assert.Contains($"{result.VotesReachable} of 3 votes", result.Message, StringComparison.Ordinal);
             if (result.VotesReachable == votesReachable && attempt.ElapsedMilliseconds < 1000)
                 return;
-            Assert.True(total.Elapsed < Timeout, $"The last refusal took {attempt.ElapsedMilliseconds} ms: {result.Message}");
+            Assert.True(
+                total.ElapsedMilliseconds < RequestTimeoutMs,
+                $"The last refusal took {attempt.ElapsedMilliseconds} ms: {result.Message}"
+            );
         }
     }
 

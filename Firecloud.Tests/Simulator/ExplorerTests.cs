@@ -54,12 +54,26 @@ public sealed class ExplorerTests
     }
 
     [Theory, MemberData(nameof(Traps))]
-    public void Trap_is_found_in_its_scope_and_nothing_is_with_the_rule(string trap)
+    public void Trap_is_found_in_its_scope_and_nothing_is_with_the_rule(string trap) => FindTrap(trap, maxControlStates: 30_000);
+
+    [Theory, MemberData(nameof(Traps)), Trait("Category", "Soak")]
+    public void Protocol_has_no_violation_within_the_states_that_reveal_the_mutant(string trap) =>
+        FindTrap(trap, maxControlStates: long.MaxValue);
+
+    // The control run explores the same scope with the unmodified protocol, to show that the mutant causes the violation.
+    private static void FindTrap(string trap, long maxControlStates)
     {
         var flags = NamedScope.ByTrap[trap];
         var found = Explore(flags, ModelRules.Without(trap), Limits).Result;
         Assert.True(found.Ending == Ending.Violation, found.ToString());
-        var (sound, trace) = Explore(flags, ModelRules.Protocol, Limits with { States = found.States });
+        var (sound, trace) = Explore(
+            flags,
+            ModelRules.Protocol,
+            Limits with
+            {
+                States = Math.Min(found.States, maxControlStates),
+            }
+        );
         Assert.True(sound.Ending != Ending.Violation, $"{sound}{trace}");
     }
 

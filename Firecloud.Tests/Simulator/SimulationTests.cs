@@ -6,12 +6,15 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class SimulationTests
 {
-    private const ulong Seeds = 2000;
-
     [Fact]
-    public void Histories_are_linearizable_and_a_healthy_quorum_finishes()
+    public void Histories_are_linearizable_and_a_healthy_quorum_finishes() => Simulate(seeds: 1000);
+
+    [Fact, Trait("Category", "Soak")]
+    public void Simulation_finds_no_violation_in_10_000_runs() => Simulate(seeds: 10_000);
+
+    private static void Simulate(ulong seeds)
     {
-        for (var seed = 0ul; seed < Seeds; seed++)
+        for (var seed = 0ul; seed < seeds; seed++)
         {
             var result = new Simulation(seed).Run();
             Assert.True(result.IsOk, result.IsOk ? "" : result.Report());

@@ -126,6 +126,10 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
                 var startedUs = changes.Last(c => c.Fault.Nodes.Contains(node)).EndUs;
                 while (!load.HasServed(node, startedUs))
                 {
+                    if (nodes.Ended(member => member == places[node]).Count > 0)
+                        throw new InvalidOperationException(
+                            $"Node {Scenario.NodeNames[node]} exited:\n{nodes.LogOf(places[node])}"
+                        );
                     if (load.NowUs - startedUs > StartPatience.TotalMicroseconds)
                         throw new TimeoutException(
                             $"Node {Scenario.NodeNames[node]} did not serve within {StartPatience.TotalSeconds} s of its start."
