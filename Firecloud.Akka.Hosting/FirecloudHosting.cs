@@ -33,11 +33,12 @@ public static class FirecloudHosting
     }
 
     /// <summary>
-    /// Runs a node in this system. The system then speaks over UDP, with its own cluster too, and has one name on all nodes.
+    /// Runs a node in this actor system. All remoting of the system, including Akka.Cluster, then uses UDP, and the system has
+    /// the same name on all nodes.
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference.md.</param>
-    /// <exception cref="ConfigurationException">A setting can't work.</exception>
+    /// <exception cref="ConfigurationException">A setting is invalid.</exception>
     public static AkkaConfigurationBuilder WithFirecloudNode(this AkkaConfigurationBuilder builder, string settings)
     {
         HoconText.Check(nameof(settings), settings);

@@ -266,7 +266,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             if (configuration.Members[i] == Member.Nobody)
                 continue;
             _byAddress[_nodes[i].Path.Address] = i;
-            // The transport reports a session only once, so the new view must learn of the sessions that already exist.
+            // The transport reports each session only once, so the new view must be initialized with the existing sessions.
             if (PeerDirectory.Of(Context.System).IsReachable(_nodes[i].Path.Address))
                 _links.SetPassing(i, true);
             // Who stays in its place is as it was.

@@ -116,8 +116,8 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
                 continue;
             var address = _node.Peers[i].Links.Path.Address;
             _byAddress[address] = i;
-            // The transport reports a session only once. A new view must learn of existing sessions, or it would never renew
-            // one whose member does not respond.
+            // The transport reports each session only once. A new reachability view must therefore be initialized with the
+            // existing sessions, or a session with an unresponsive member would never be reset.
             if (PeerDirectory.Of(Context.System).IsReachable(address))
                 _view.SetPassing(i, true);
         }

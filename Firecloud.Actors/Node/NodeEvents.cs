@@ -13,7 +13,7 @@ public interface INodeEvent;
 /// <param name="Votes">The votes of each member, by its <c>host:port</c> address.</param>
 public sealed record MembershipChanged(uint Epoch, IReadOnlyDictionary<string, int> Votes) : INodeEvent;
 
-/// <summary>Another member responds to this node, directly or through relays.</summary>
+/// <summary>Another member has started responding to this node, directly or through relays.</summary>
 /// <param name="Address">The member's <c>host:port</c> address.</param>
 public sealed record MemberReachable(string Address) : INodeEvent;
 
@@ -26,7 +26,7 @@ public sealed record MemberUnreachable(string Address) : INodeEvent;
 /// <param name="VotesNeeded">The votes that make a quorum.</param>
 public sealed record QuorumChanged(int VotesReachable, int VotesNeeded) : INodeEvent
 {
-    /// <summary>True if the node reaches enough votes to serve requests.</summary>
+    /// <summary>True if enough votes are reachable to serve requests.</summary>
     public bool HasQuorum => VotesReachable >= VotesNeeded;
 }
 
@@ -48,7 +48,7 @@ public enum VotingState
     /// <summary>The node votes.</summary>
     Voting,
 
-    /// <summary>The node has lost its state and votes again after it has copied the state of the other members.</summary>
+    /// <summary>The node has lost its state and does not vote until it has copied the state of the other members.</summary>
     Recovering,
 
     /// <summary>The node's store has failed, and the node does not vote until it is restarted.</summary>

@@ -294,7 +294,7 @@ internal sealed class RocksFolder : IDisposable
         }
         catch (Exception e) when (e is RocksDbException or MalformedBytesException)
         {
-            // The regular open reports the error. Only that open can distinguish corruption from concurrent writes by another
+            // The read-write open reports the error. Only it can distinguish corruption from concurrent writes by another
             // process, because a read-only handle does not take the directory's lock.
         }
     }

@@ -29,7 +29,8 @@ public sealed class FailureTests(SharedCluster shared)
         var cluster = await shared.HealthyAsync();
         await cluster.PutAtAsync(2, "before", "kept");
         await cluster.Node(2).KillAsync();
-        await cluster.UntilSilentAsync(2); // or what they still think of its last life passes for the next one's vote
+        // Without this wait, a stale status of the previous incarnation could be mistaken for the restarted node voting.
+        await cluster.UntilSilentAsync(2);
         cluster.Start(2);
         foreach (var node in cluster.Up.ToArray())
             await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));

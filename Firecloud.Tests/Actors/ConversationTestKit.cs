@@ -128,7 +128,9 @@ public abstract class ConversationTestKit : TestKit
     /// <summary>Makes the fixture and its probes use a membership without notifying the actor under test.</summary>
     private protected void FollowMembership(ConfigurationRecord membership) => _node = _node.Next(membership);
 
-    /// <summary>Returns the current members with one of them replaced by a new machine in the next epoch.</summary>
+    /// <summary>
+    /// Returns a copy of the member list in which a new node, joining in the next epoch, replaces the given member.
+    /// </summary>
     private protected Member[] MembersReplacing(int member)
     {
         Member[] members = [.. Membership.Configuration.Members];

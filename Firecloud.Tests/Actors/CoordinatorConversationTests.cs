@@ -7,7 +7,7 @@ using Record = Firecloud.Protocol.Record;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>The messages that a coordinator exchanges with replicas and clients (docs/protocol.md, sections 4 to 6).</summary>
+/// <summary>Tests a coordinator's messages to and from replicas and clients (docs/protocol.md, sections 4 to 6).</summary>
 public sealed class CoordinatorConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     private static readonly Ballot MasterBallot = Make.Ballot(round: 5, node: Master);
@@ -24,10 +24,10 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Assert.Equal("v", Make.Text(accept.Record!.Value));
         Client.ExpectNoMsg();
 
-        RespondOk(accept, from: [Master]); // 2 of 3 votes
+        RespondOk(accept, from: [Master]); // 2 of the 3 required votes
         Client.ExpectNoMsg();
 
-        RespondOk(accept, from: [2]); // 3 of 3 votes
+        RespondOk(accept, from: [2]); // 3 of the 3 required votes
         Assert.Equal(accept.Record.Version, ExpectResult(ResultKind.Done).Version);
     }
 
@@ -39,10 +39,10 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Submit(Make.Put("v"));
         var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
 
-        RespondOk(accept, from: [1, 2]); // 2 of 3 votes
+        RespondOk(accept, from: [1, 2]); // 2 of the 3 required votes
         Client.ExpectNoMsg();
 
-        RespondOk(accept, from: [3]); // 3 of 3 votes
+        RespondOk(accept, from: [3]); // 3 of the 3 required votes
         ExpectResult(ResultKind.Done);
     }
 
@@ -242,7 +242,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
     {
         StartCoordinator(Master);
 
-        // A remote client must name the owner's ballot in its first attempt. The first response tells the client that ballot.
+        // A remote client must include the owner's ballot in its first attempt. The first response returns that ballot.
         var increment = Make.Request(number: 1, Operation.Increment(1));
         SendRemote(new RequestBatch(increment.Id.Client, Serial: 1, [increment]), Client);
         increment = increment with { Named = ExpectReply(ReplyStatus.OtherBallot).Ballot };
@@ -329,7 +329,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         RespondOk(oldAccept, from: [0, 1, 2, 3]);
         Client.ExpectNoMsg();
 
-        // The Lookup finds the first attempt on a quorum of the new epoch, so the value is not written again.
+        // The Lookup (Paxos phase 1) finds the first attempt on a quorum of the new epoch, so the value is not written again.
         RespondWith(oldAccept.Record!, lookup, from: [Master, 1]);
         Assert.Equal(oldAccept.Record!.Version, ExpectResult(ResultKind.Done).Version);
         ExpectNoMsgAt(Replicas);

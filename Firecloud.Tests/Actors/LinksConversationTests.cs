@@ -8,7 +8,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>The links actor renews a transport session if the member stops responding although datagrams still pass.</summary>
+/// <summary>Tests that the links actor resets the session with a member that is reachable over UDP but unresponsive.</summary>
 public sealed class LinksConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     [Theory]

@@ -7,7 +7,9 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>The messages with which a master actor changes the membership (docs/protocol.md, section 9).</summary>
+/// <summary>
+/// Tests the messages that the master actor exchanges during a membership change (docs/protocol.md, section 9).
+/// </summary>
 /// <remarks>
 /// The membership is the value of a reserved key. The actor reads and writes that key through the local coordinator, so every
 /// step of a change is a quorum read followed by a compare-and-set.
@@ -37,7 +39,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     {
         StartMasterActor(Master);
 
-        // Step 1 records the goal. Neither the operator nor the other members are notified before a quorum has committed it.
+        // Step 1 stores the target membership. The operator and the other members are notified only after it is committed.
         SendLocal(ReplaceMember3, from: Client);
         RespondToRead();
         var (write, goal) = ExpectCompareAndSet();
@@ -54,7 +56,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         Commit(write);
         Install(ExpectBroadcast(replaced));
 
-        // Step 3 clears the goal.
+        // Step 3 clears the target membership, which completes the change.
         RespondToRead();
         (write, var completed) = ExpectCompareAndSet();
         Assert.False(completed.IsUnderWay);
@@ -113,7 +115,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         Coordinators[LocalMember].ExpectNoMsg();
 
         SetReachable(1, 2, 3);
-        Advance(milliseconds: 50); // The actor checks a change in progress every 50 ms.
+        Advance(milliseconds: 50); // The actor polls the progress of a change every 50 ms.
         RespondToRead();
         var next = ExpectCompareAndSet().Proposed.Configuration;
         Assert.Equal((2u, "node4:1000"), (next.Epoch, $"{next.Members[Master]}"));
@@ -124,7 +126,8 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
     {
         StartMasterActor(Master);
 
-        // The votes have changed, so the actor scans the members for keys that only a quorum of the old votes holds.
+        // A quorum under the old vote weights may not be a quorum under the new ones, so the actor scans the members for keys
+        // that need to be replicated again.
         Install(Membership.Next(Membership.Configuration.Members, [1, 1, 1, 1]));
         SetReachable(0, 1, 2, 3);
         RespondToRead();

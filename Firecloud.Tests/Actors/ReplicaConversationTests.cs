@@ -11,7 +11,7 @@ using Record = Firecloud.Protocol.Record;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>The messages that the replica of member 1 exchanges with coordinators (docs/protocol.md, section 4).</summary>
+/// <summary>Tests the messages that the replica of member 1 exchanges with coordinators (docs/protocol.md, section 4).</summary>
 public sealed class ReplicaConversationTests : ConversationTestKit
 {
     private const int NewOwner = 2;
@@ -134,7 +134,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         Send(Item(ReplicaAsk.Accept, MasterBallot, record), from: Master);
         ExpectResponse(ReplicaVerdict.Ok, at: Master);
 
-        Advance(milliseconds: 2999); // The grace period is 1000 ms.
+        Advance(milliseconds: 2999); // The value expires after 2000 ms, followed by a grace period of 1000 ms.
         Coordinators[Master].ExpectNoMsg();
 
         Advance(milliseconds: 251); // The replica checks for expired values every 250 ms.

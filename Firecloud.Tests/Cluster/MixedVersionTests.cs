@@ -16,7 +16,7 @@ public sealed class MixedVersionTests
     [Fact]
     public async Task Cluster_negotiates_the_highest_common_version_and_serves_during_a_rolling_upgrade_and_rollback()
     {
-        // Every range includes the current version, because the clients support no other.
+        // The version range of every node includes the current version, because the clients support only that version.
         var settings = SealedSystemTests.Members(TestSecrets.Members) + Advertise(Current, Current + 1);
         await using var cluster = await InProcessCluster.StartAsync(settings: settings, onDisk: true);
         var maxVersions = Enumerable.Repeat(Current + 1, cluster.Count).ToArray();

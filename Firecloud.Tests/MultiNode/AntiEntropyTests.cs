@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Replicas copy the writes that they missed and purge tombstones (protocol.md section 8).</summary>
+/// <summary>Tests that replicas copy the writes that they missed and purge tombstones (protocol.md section 8).</summary>
 public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     // With a small retransmission backlog, even a short partition leaves most missed writes to anti-entropy.
@@ -53,7 +53,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
         await IsolateNode3Async();
         await RunOnKeysAsync(Keys, [0], _ => Operation.Delete());
 
-        // Node 1 receives this write after any premature purge, so its key count shows that all tombstones still exist.
+        // A premature purge would reach node 1 before this write, so the node's key count proves that no tombstone was purged.
         await PutAsync(0, "marker", "value");
         await AwaitStatusAsync(1, s => s.Counters["keys"] == Keys + 1);
         await ExpectDoneAsync(0, "marker", Operation.Delete());

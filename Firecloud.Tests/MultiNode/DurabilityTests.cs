@@ -4,7 +4,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Restarts and wiped disks of nodes that store their records on disk.</summary>
+/// <summary>Tests that nodes with on-disk stores keep their records across restarts and recover them after a disk wipe.</summary>
 public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     private const int Keys = 200;

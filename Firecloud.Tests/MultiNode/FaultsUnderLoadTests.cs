@@ -5,7 +5,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Crashes and partitions under the load of concurrent clients, whose history must be linearizable.</summary>
+/// <summary>Injects crashes and partitions while concurrent clients run, and checks that the history is linearizable.</summary>
 public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Theory]

@@ -12,7 +12,8 @@ using Xunit.Abstractions;
 namespace Firecloud.Tests.MultiNode;
 
 /// <summary>
-/// A cluster that lost all its stores does not bootstrap automatically, and a stale store never votes (protocol.md section 7).
+/// Tests that a cluster that lost all its stores does not bootstrap automatically, and that a node with a stale store never votes
+/// (protocol.md section 7).
 /// </summary>
 public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {

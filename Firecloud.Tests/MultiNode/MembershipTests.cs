@@ -8,7 +8,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Membership changes in a running cluster (protocol.md section 9).</summary>
+/// <summary>Tests membership changes in a running cluster (protocol.md section 9).</summary>
 public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     private const int RemovedExitCode = 69;
@@ -89,7 +89,7 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
 
         await ChangeAsync(0, MemberOrder.Move, member: 3, newNode: 4);
 
-        Assert.Equal(VotingState.Voting, await NextStateAsync(4)); // A recovery would have been published first.
+        Assert.Equal(VotingState.Voting, await NextStateAsync(4)); // A recovering node would publish Recovering first.
         await AwaitEventAsync<MembershipChanged>(4, e => e.Epoch == 2);
         await ExpectValueAsync(4, "key", "value");
 

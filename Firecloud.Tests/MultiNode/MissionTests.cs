@@ -5,7 +5,7 @@ using Xunit.Abstractions;
 namespace Firecloud.Tests.MultiNode;
 
 /// <summary>
-/// The availability guarantees, with one test per requirement. The master has two votes, the three other nodes have one
+/// Tests the availability guarantees, one test per requirement. The master has two votes, the three other nodes have one
 /// vote each, and a quorum is three votes. Every test runs with the transport's fast path on and off.
 /// </summary>
 public abstract class MissionTests(ITestOutputHelper output, string fastPath)

@@ -49,7 +49,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>The setting that makes nodes join Akka.Cluster, as they do in production.</summary>
     protected const string WithAkkaCluster = "firecloud.cluster = on";
 
-    // Akka.Cluster is advisory and expensive to start, so only the tests that ask for it use it.
+    // Akka.Cluster is advisory and expensive to start, so it is disabled unless a test enables it.
     private const string NodeConfig = """
         akka { loglevel = INFO, loggers = [], stdout-loglevel = ERROR, test.startup-timeout = 60 s }
         firecloud { cluster = off, storage.reserve = 12 MiB }
@@ -127,7 +127,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>Returns the probe in a node's current ActorSystem.</summary>
     protected TestProbe Probe(int node) => _probes[node];
 
-    /// <summary>Waits for a matching event about a node's current or later state. Older events are discarded.</summary>
+    /// <summary>
+    /// Waits for a matching event that describes a node's current state or a later change. Discards older events.
+    /// </summary>
     protected async Task<T> AwaitEventAsync<T>(int node, Predicate<T> isMatch)
         where T : INodeEvent
     {
@@ -142,14 +144,14 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     protected Task AwaitStateAsync(int node, VotingState state) =>
         AwaitEventAsync<VotingStateChanged>(node, e => e.State == state);
 
-    /// <summary>Waits until each of the nodes reaches exactly the given number of votes.</summary>
+    /// <summary>Waits until each of the nodes reports exactly the given number of reachable votes.</summary>
     protected async Task AwaitVotesAsync(int votes, params int[] nodes)
     {
         foreach (var node in nodes)
             await AwaitEventAsync<QuorumChanged>(node, e => e.VotesReachable == votes);
     }
 
-    /// <summary>Waits until every live node reaches all members and sees that they vote.</summary>
+    /// <summary>Waits until every live node reports all members as reachable and voting.</summary>
     protected Task AwaitHealthyAsync() => AwaitVotesAsync(Cluster.Node(LiveNodes[0]).Configuration.Votes.Total, LiveNodes);
 
     /// <summary>Waits for a condition that no event reports, such as a counter or a route.</summary>
@@ -186,11 +188,11 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         return await probe.FishForMessageAsync<OperationResult>(_ => true, 2 * Timeout, $"the result for {key} at node {node}");
     }
 
-    /// <summary>Sends a request and asserts that it is done.</summary>
+    /// <summary>Sends a request and asserts that it succeeds.</summary>
     protected Task<OperationResult> ExpectDoneAsync(int node, string key, Operation operation) =>
         ExpectDoneAsync(() => SendAsync(node, key, operation));
 
-    /// <summary>Writes a value and asserts that the write is done.</summary>
+    /// <summary>Writes a value and asserts that the write succeeds.</summary>
     protected Task PutAsync(int node, string key, string value) => ExpectDoneAsync(node, key, Put(value));
 
     /// <summary>Reads a key and asserts that it has the expected value, where null means that the key does not exist.</summary>
@@ -231,7 +233,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         Assert.Equal(Enumerable.Range(0, count).Select(i => $"value {i}"), results.Select(TextOf));
     }
 
-    /// <summary>Runs one operation on each of the keys key-0, key-1 and so on, and asserts that all are done.</summary>
+    /// <summary>Runs one operation on each of the keys key-0, key-1 and so on, and asserts that all succeed.</summary>
     protected async Task<OperationResult[]> RunOnKeysAsync(int count, int[] nodes, Func<int, Operation> operation)
     {
         var results = new OperationResult[count];
@@ -256,7 +258,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <summary>Creates a client inside a node's ActorSystem.</summary>
     protected FirecloudClient LocalClient(int node) => FirecloudClient.For(Cluster.System(node), ClientOptions);
 
-    /// <summary>Returns a write of a UTF-8 value.</summary>
+    /// <summary>Creates a put operation with a UTF-8 value.</summary>
     protected static Operation Put(string value) => Operation.Put(Encoding.UTF8.GetBytes(value));
 
     /// <summary>Returns the value of a result as text, or null if there is no value.</summary>
@@ -295,8 +297,8 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         return result;
     }
 
-    // Every attempt must be refused. A busy machine can delay an attempt or briefly hide a member, so the request is repeated
-    // until one refusal arrives within a second and reports the expected votes.
+    // Every attempt must be refused. A busy machine can delay an attempt or make a member appear unreachable, so the request is
+    // repeated until a refusal arrives within one second and reports the expected number of reachable votes.
     private async Task ExpectRefusalAsync(int node, Operation operation, int votesReachable)
     {
         for (var total = Stopwatch.StartNew(); ; await Task.Delay(PollInterval))

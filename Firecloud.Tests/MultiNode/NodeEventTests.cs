@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>The events that a node publishes on its EventStream.</summary>
+/// <summary>Tests the events that a node publishes on its EventStream.</summary>
 public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]
@@ -22,7 +22,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
         await Probe(0).ExpectMsgAsync(new QuorumChanged(VotesReachable: 1, VotesNeeded: 1), Timeout);
         Assert.Empty((await Probe(0).ExpectMsgAsync<ShardOwnershipChanged>(Timeout)).OwnedShards);
 
-        // The harness sends this write, so the probe receives nothing but events.
+        // The write bypasses the probe, so that the probe receives only events and not the result of the write.
         await EventuallyAsync(async () =>
         {
             await Cluster.PutAsync(0, "key", "value", TimeoutMs);
@@ -70,7 +70,7 @@ public sealed class NodeEventTests(ITestOutputHelper output) : MultiNodeTestKit(
         await AwaitEventAsync<ShardOwnershipChanged>(0, e => e.OwnedShards.Count == 0);
         await AwaitOwnerAsync(Cluster.Node(1).Configuration.Preferred(shard, among: 0b1110));
 
-        // A node gives up its shards after a pause or a suspicion, so the write is repeated until the node reports the shard.
+        // A node can lose its shards if it is paused or suspected, so the write is repeated until the node owns the shard.
         Task AwaitOwnerAsync(int node) =>
             EventuallyAsync(async () =>
             {

@@ -3,7 +3,10 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Service with all nodes and without a quorum. <see cref="MissionTests"/> covers the smaller quorums.</summary>
+/// <summary>
+/// Tests that a healthy cluster serves requests and that a cluster without a quorum refuses them. <see cref="MissionTests"/>
+/// covers the failures that leave a quorum.
+/// </summary>
 public sealed class QuorumTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]

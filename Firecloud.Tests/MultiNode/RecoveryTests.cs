@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Recovery of nodes that have lost their state (protocol.md section 7).</summary>
+/// <summary>Tests the recovery of nodes that have lost their state (protocol.md section 7).</summary>
 public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]

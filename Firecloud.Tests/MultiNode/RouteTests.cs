@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Link failures that leave a path between all nodes, so that relays hide them from clients.</summary>
+/// <summary>Tests that relays hide link failures from clients as long as a path exists between all nodes.</summary>
 public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     private const int MinRoundsPerPhase = 10;
@@ -47,8 +47,8 @@ public sealed class RouteTests(ITestOutputHelper output) : MultiNodeTestKit(outp
         await AwaitHealthyAsync();
     }
 
-    // Sends one request per node and round until the change is complete, and then for some more rounds. The requests bypass the
-    // probes, because the change waits for events on them at the same time.
+    // Sends one request to every node in each round, until the link change completes and for MinRoundsPerPhase rounds after that.
+    // The requests bypass the probes, because the link change concurrently waits for events on those probes.
     private async Task ServeDuringAsync(Task change)
     {
         for (var roundsAfter = 0; roundsAfter < MinRoundsPerPhase; roundsAfter += change.IsCompleted ? 1 : 0)

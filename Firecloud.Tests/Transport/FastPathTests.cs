@@ -179,7 +179,7 @@ public sealed class FastPathTests
         await AssertTransfersAsync(fast, slow, "fast");
         Assert.True((await UdpTransport.StatisticsOf(cluster.System(2)))!.Relayed > relayed);
 
-        // Without node 2, every quorum consists of one node with each setting.
+        // Without node 2, every quorum has one node with the fast path enabled and one with it disabled.
         await cluster.CutAsync([0], [1], heal: true);
         await cluster.UntilAsync(0, s => s.Members[1].Route == "direct");
         await cluster.UntilAsync(1, s => s.Members[0].Route == "direct");
@@ -215,8 +215,9 @@ public sealed class FastPathTests
         return value;
     }
 
-    // A ghost is a fake actor reference. When sending, it replaces Akka's reference. When receiving, only the fast path could
-    // find the ghost, whereas Akka finds the real recorder at the same path.
+    // A Ghost is a fake actor reference that records its messages. The outbound ghost receives a frame only if the frame is
+    // passed to Akka. The inbound ghost receives a frame only on the fast path, because Akka resolves its path to the real
+    // recorder.
     private static async Task AssertAkkaCarriesFramesAsync(UdpSystem node)
     {
         await using var peer = UdpSystem.Start(hocon: FrameWaysTests.Frames);

@@ -7,7 +7,7 @@
 // VERSIONS The fields up to and including the length never move, so that any two releases can read each other's version range.
 //          A later version may append fields, which this version skips by using the length. The range is authenticated like
 //          every other field, so an attacker without the secret cannot force a lower version.
-// DIGEST   a hash of all that a side says the same in every datagram of one attempt: echo, cookie and session are left out.
+// DIGEST   A hash of the fields that are the same in every datagram of one attempt. It excludes echo, cookie and session.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;

@@ -2,7 +2,7 @@ using Akka.Configuration;
 
 namespace Firecloud.Transport.Datagrams;
 
-/// <summary>A range of supported protocol versions. A version covers both the handshake and the messages above it.</summary>
+/// <summary>A range of supported protocol versions. A version covers both the handshake and the messages of a session.</summary>
 /// <param name="Min">The lowest supported version.</param>
 /// <param name="Max">The highest supported version.</param>
 internal readonly record struct VersionRange(byte Min, byte Max)

@@ -9,13 +9,13 @@ using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <summary>What a session would be.</summary>
+/// <summary>A candidate session, which is derived from a handshake but is not established yet.</summary>
 /// <param name="Hello">The peer's handshake fields.</param>
 /// <param name="Own">The local handshake fields.</param>
-/// <param name="Token">The session's.</param>
-/// <param name="Seal">The session's.</param>
+/// <param name="Token">The session token.</param>
+/// <param name="Seal">Encrypts and authenticates the packets of the session.</param>
 /// <param name="Secret">The secret of the key agreement, or null for none.</param>
-/// <param name="SinceUs">When it was made, microseconds.</param>
+/// <param name="SinceUs">The creation time in microseconds.</param>
 internal sealed record Candidate(Hello Hello, Hello Own, ulong Token, ISeal Seal, SecretKey? Secret, long SinceUs);
 
 /// <summary>Keeps a few sessions ready that may begin.</summary>
@@ -54,7 +54,7 @@ internal sealed class Candidates(UdpNode node, PeerLink link)
     /// <param name="own">The local handshake fields.</param>
     /// <param name="pair">The local ephemeral key pair, or null if no secret is configured.</param>
     /// <param name="secret">The secret of the key agreement, or null for none.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     /// <returns>The candidate, or null if the peer's key is invalid.</returns>
     public Candidate? Make(in Hello hello, in Hello own, KeyPair? pair, SecretKey? secret, long nowUs)
     {

@@ -13,7 +13,7 @@ internal sealed class AkkaBacklog
     private volatile Frame? _last;
     private long _bytes;
 
-    /// <summary>Whether Akka has written every frame, so that a frame on the fast path overtakes none.</summary>
+    /// <summary>Whether Akka has written every frame, so that a frame on the fast path cannot overtake an earlier one.</summary>
     public bool IsEmpty => _last is null;
 
     /// <summary>An upper bound on the bytes of frames that Akka has not serialized yet.</summary>

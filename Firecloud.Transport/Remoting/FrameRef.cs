@@ -39,8 +39,8 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
         }
         if (TryWrite(frame.Bytes.Span, sender))
             return;
-        // Without an association, nothing reports that this frame was written. A new backlog, which never empties, therefore
-        // sends the next frame through Akka too and keeps the frames in order.
+        // Without an association, Akka never reports that this frame was written. The frame then goes into a new backlog that
+        // never empties, so that the next frame also goes through Akka and cannot overtake this one.
         var backlog = ways.HandleTo(actor.Path.Address)?.Backlog ?? new AkkaBacklog();
         backlog.Send(actor, new Frame(frame.Bytes), sender);
         _backlog = backlog;

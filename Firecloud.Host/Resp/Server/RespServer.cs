@@ -138,8 +138,8 @@ internal sealed class RespServer : IAsyncDisposable
 
     /// <summary>Starts listening on the address in the node's settings.</summary>
     /// <param name="system">The actor system, which provides the log.</param>
-    /// <param name="node">The node; its settings name an address.</param>
-    /// <exception cref="RespStartException">The address or the certificates can't be used; the message says why.</exception>
+    /// <param name="node">The node, whose settings must contain a listen address.</param>
+    /// <exception cref="RespStartException">The address or the certificates cannot be used.</exception>
     /// <param name="users">The users shared with the node's other listeners, or null to load them from the settings.</param>
     /// <param name="time">The clock of the server, or null to use the clock of the actor system.</param>
     public static async Task<RespServer> StartAsync(

@@ -37,7 +37,7 @@ public class SealTests
         Assert.StartsWith("522DC1F099567D07F47F37A32A84427D", Convert.ToHexString(text), StringComparison.Ordinal);
     }
 
-    // With a key agreement: the secret is the salt, and the keys name what both sides said.
+    // The HKDF salt is derived from the pre-shared secret, and the HKDF info contains the handshake digests of both sides.
     [Theory]
     [InlineData(0)]
     [InlineData(SessionSeal.PacketsPerKey - 1)]

@@ -94,7 +94,7 @@ internal sealed class FirecloudStore : LabStore
             ? OrderAsync(member, new MemberRequest(MemberOrder.Add, "", Addresses[member], 1))
             : Task.CompletedTask;
 
-    // Sends the command to a member that it does not affect. The cluster then completes the change automatically.
+    // Sends a membership command to a member other than the one being changed. The cluster completes the change automatically.
     private async Task OrderAsync(int about, MemberRequest order)
     {
         await using var client = await ConnectAsync();

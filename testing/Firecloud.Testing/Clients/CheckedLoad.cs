@@ -38,7 +38,7 @@ internal sealed class CheckedLoad
 
     /// <summary>Creates a load that connects its own clients.</summary>
     /// <param name="nodes">The nodes' addresses as host:port.</param>
-    /// <param name="keys">The number of shared keys. The load also uses a tenth as many counters, and at least 3.</param>
+    /// <param name="keys">The number of shared keys. The load also uses one counter per ten keys, and at least 3.</param>
     /// <param name="seed">The seed that selects operations and keys.</param>
     /// <param name="clients">The number of clients.</param>
     /// <param name="secret">The clients' secret, or null for none.</param>
@@ -62,7 +62,7 @@ internal sealed class CheckedLoad
 
     /// <summary>Creates a load for existing clients, which the caller closes.</summary>
     /// <param name="clients">The clients. A client that is closed during the run stops sending operations.</param>
-    /// <param name="keys">The number of shared keys. The load also uses a tenth as many counters, and at least 3.</param>
+    /// <param name="keys">The number of shared keys. The load also uses one counter per ten keys, and at least 3.</param>
     /// <param name="seed">The seed that selects operations and keys.</param>
     public CheckedLoad(IReadOnlyList<FirecloudClient> clients, int keys, int seed)
     {
@@ -73,13 +73,13 @@ internal sealed class CheckedLoad
     /// <summary>The pause between two operations of a client outside bursts. A pause saves CPU time while a test waits.</summary>
     public TimeSpan ThinkTime { get; init; }
 
-    /// <summary>Operations that have ended so far.</summary>
+    /// <summary>The number of operations that have completed so far.</summary>
     public long Operations => Interlocked.Read(ref _operations);
 
     /// <summary>All operations that were started so far, with their results.</summary>
     public IReadOnlyList<Operation> History => _recorder.ToHistory();
 
-    /// <summary>Runs clients until the faults are over; fails where the history can't be explained.</summary>
+    /// <summary>Runs the clients until the fault injection completes, and fails if the history is not linearizable.</summary>
     public async Task<LoadResult> RunAsync(Func<Task> faults)
     {
         using var stop = new CancellationTokenSource();

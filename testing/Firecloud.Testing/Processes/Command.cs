@@ -11,16 +11,16 @@ namespace Firecloud.Testing;
 /// <param name="Errors">What it printed to the error stream.</param>
 internal sealed record Finished(int ExitCode, string Output, string Errors)
 {
-    /// <summary>Both streams, for messages of failing tests.</summary>
+    /// <summary>Returns the exit code and both output streams, for use in assertion messages.</summary>
     public override string ToString() => $"exit code {ExitCode}\n{Output}{Errors}";
 }
 
-/// <summary>Describes commands, and runs them to completion with CliWrap.</summary>
+/// <summary>Builds commands and runs them to completion with CliWrap.</summary>
 internal static class Command
 {
     private static readonly TimeSpan DefaultTimeout = TimeSpan.FromMinutes(2);
 
-    /// <summary>The node's program: what FIRECLOUD_DLL names, or that beside the running one, of the same build.</summary>
+    /// <summary>The path of Firecloud.Host.dll: the value of FIRECLOUD_DLL, or the copy next to the running assembly.</summary>
     public static string HostDll { get; } =
         Environment.GetEnvironmentVariable("FIRECLOUD_DLL") ?? Path.Combine(AppContext.BaseDirectory, "Firecloud.Host.dll");
 
