@@ -4,13 +4,20 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Runs four lab scenarios in half of their normal time.</summary>
+/// <summary>Runs two lab scenarios at half length. Together they cover relaying, a partition, a kill and a restart.</summary>
 [Collection("Exclusive")]
 public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 0.5);
 
-/// <summary>Runs the same scenarios at their full length.</summary>
+/// <summary>Runs four lab scenarios at full length.</summary>
 [Collection("Exclusive"), Trait("Category", "Soak")]
-public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1);
+public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1)
+{
+    [LabFact]
+    public Task Master_killed() => RunAsync("kill-master", served: "abc", mayBeUnknown: 1);
+
+    [LabFact]
+    public Task Two_and_two() => RunAsync("split", served: "Ma");
+}
 
 /// <summary>Runs node processes in separate network namespaces through fault scenarios and checks their availability.</summary>
 public abstract class LabTests(ITestOutputHelper output, double timeScale)
@@ -20,12 +27,6 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
 
     [LabFact]
     public Task Chain_with_the_master_at_its_end() => RunAsync("chain-end", served: "Mabc");
-
-    [LabFact]
-    public Task Master_killed() => RunAsync("kill-master", served: "abc", mayBeUnknown: 1);
-
-    [LabFact]
-    public Task Two_and_two() => RunAsync("split", served: "Ma");
 
     [LabFact]
     public async Task Watchers_miss_nothing_under_a_cut_a_kill_and_a_moved_master() =>
@@ -58,7 +59,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     // mayBeUnknown: of each client, writes that were under way at an owner when it was killed. A later write of the key may have
     // replaced the trace of the first attempt before the second one looks for it (protocol.md, section 6, rule 5): then "unknown"
     // is the right answer.
-    private async Task RunAsync(string name, string served, int mayBeUnknown = 0)
+    protected async Task RunAsync(string name, string served, int mayBeUnknown = 0)
     {
         var result = await PlayAsync(name);
         Assert.Equal(served, result.AlwaysServed);

@@ -57,7 +57,7 @@ public sealed class FailureTimingTests
         Assert.True(exitCode == 0, cluster.Node(3).Log);
         Assert.True(took < TimeSpan.FromSeconds(8), $"{took}");
         await cluster.UntilSilentAsync(3);
-        Assert.True(clock.ElapsedMilliseconds < 1000, $"It was noticed after {clock.ElapsedMilliseconds} ms.");
+        Assert.True(clock.ElapsedMilliseconds < 1000, $"The node failure was detected after {clock.ElapsedMilliseconds} ms.");
         await FailureTests.ServesEverywhereAsync(cluster);
     }
 

@@ -87,7 +87,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
     }
 
     [Fact]
-    public async Task A_member_whose_identity_another_process_uses_stops_voting_until_it_is_restarted()
+    public async Task Member_stops_voting_until_restarted_when_another_process_uses_its_identity()
     {
         await StartClusterAsync(onDisk: true);
         await PutAsync(0, "key", "value");
@@ -111,7 +111,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
 
     // The other members track the batches of the newer store only, so they detect this copy by its incarnation number.
     [Fact]
-    public async Task A_store_from_before_its_members_last_recovery_is_moved_aside()
+    public async Task Node_moves_aside_a_store_that_predates_its_last_recovery()
     {
         await StartClusterAsync(onDisk: true);
         await PutAsync(1, "key", "old");

@@ -8,7 +8,12 @@ namespace Firecloud.Tests.Simulator;
 public sealed class ExplorerTests
 {
     // Ten times what any of these needs: a change of the rules that makes a scope explode fails, rather than filling the machine.
-    private static readonly ExplorationLimits Limits = new() { States = 6_000_000, Bytes = 512L << 20 };
+    private static readonly ExplorationLimits Limits = new()
+    {
+        States = 6_000_000,
+        Bytes = 512L << 20,
+        Threads = 1,
+    };
 
     // Traps of Simulation/Traps.cs that no scope can hold, and why.
     private static readonly Dictionary<string, string> NotModelled = new()

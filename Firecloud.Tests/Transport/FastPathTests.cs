@@ -151,7 +151,7 @@ public sealed class FastPathTests
     }
 
     [Fact]
-    public async Task Mixed_cluster_recovers_relays_and_serves_large_values_to_clients_with_either_setting()
+    public async Task Nodes_and_clients_interoperate_when_their_fast_path_settings_differ()
     {
         await using var cluster = await InProcessCluster.StartAsync([1, 1, 1], Off);
         var nodes = Enumerable.Range(0, 3).Select(cluster.NameOf).ToArray();

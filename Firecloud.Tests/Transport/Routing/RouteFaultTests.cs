@@ -234,7 +234,10 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             var peer = await _nodes[from].Peer(_nodes[to]);
             if (peer.RouteKnown && peer.Relays.Count > 0 == relayed)
                 return;
-            Assert.True(watch.Elapsed < UdpSystem.Timeout, $"{from} to {to}: relays {string.Join(", ", peer.Relays)}");
+            Assert.True(
+                watch.Elapsed < UdpSystem.Timeout,
+                $"The route from {from} to {to} did not change in time. Its relays are [{string.Join(", ", peer.Relays)}]."
+            );
             await Task.Delay(20);
         }
     }
