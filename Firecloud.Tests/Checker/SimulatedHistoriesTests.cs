@@ -11,9 +11,19 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
     [InlineData(false, false)]
     [InlineData(true, false)]
     [InlineData(true, true)]
-    public void Correct_histories_are_accepted_with_and_without_versions(bool versions, bool fewValues)
+    public void Correct_histories_are_accepted_with_and_without_versions(bool versions, bool fewValues) =>
+        CheckCorrectHistories(versions, fewValues, seeds: 3);
+
+    [Theory, Trait("Category", "Soak")]
+    [InlineData(false, false)]
+    [InlineData(true, false)]
+    [InlineData(true, true)]
+    public void Checker_accepts_the_correct_histories_of_ten_seeds(bool versions, bool fewValues) =>
+        CheckCorrectHistories(versions, fewValues, seeds: 10);
+
+    private static void CheckCorrectHistories(bool versions, bool fewValues, int seeds)
     {
-        for (var seed = 1; seed <= 10; seed++)
+        for (var seed = 1; seed <= seeds; seed++)
         {
             var options = new SimulationOptions(seed) { Versions = versions, FewValues = fewValues };
             var history = new RegisterSimulation(options).Run();
