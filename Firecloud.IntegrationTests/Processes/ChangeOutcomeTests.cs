@@ -169,9 +169,16 @@ public sealed class ChangeOutcomeTests : IDisposable
             Assert.False(notSent.MayHaveHappened);
 
             system.ActorOf(Props.Create(() => new UnresponsiveNode()), ActorNames.Node);
-            await client.Nodes.AskAsync(address, "master", new ConfigurationRequest(), Timeout);
+            // The request is lost if it arrives before the actor has created its child or before the association is open.
+            for (var attempt = 1; ; attempt++)
+            {
+                var probe = client.Nodes.AskAsync(address, "master", new ConfigurationRequest(), TimeSpan.FromSeconds(1));
+                if (await Xunit.Record.ExceptionAsync(() => probe) is not { } failure)
+                    break;
+                Assert.True(attempt < 20, $"{failure}");
+            }
             var sent = await Assert.ThrowsAsync<FirecloudException>(() =>
-                client.Nodes.OrderAsync(address, AdminOrder.Bootstrap, TimeSpan.FromSeconds(1))
+                client.Nodes.OrderAsync(address, AdminOrder.Bootstrap, TimeSpan.FromSeconds(3))
             );
             Assert.True(sent.MayHaveHappened);
         }
