@@ -5,11 +5,8 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Docs;
 
 /// <summary>What docs/operations.md says of changing members is done here as it stands there, at other addresses.</summary>
-public sealed partial class MemberPagesTests(ITestOutputHelper output) : IDisposable
+public sealed partial class MemberPagesTests(ITestOutputHelper output)
 {
-    /// <summary>A node that leaves says by its process's exit code why.</summary>
-    public void Dispose() => Environment.ExitCode = 0;
-
     private const string Program = "/opt/firecloud/Firecloud.Host";
 
     // By the last number of the address there; and the place that each newcomer's settings name.

@@ -16,14 +16,9 @@ namespace Firecloud.IntegrationTests.Processes;
 /// Checks the outcome that a command reports when it changes the cluster: done only if the requested state was reached, refused
 /// only if nothing changed, and unknown otherwise.
 /// </summary>
-public sealed class ChangeOutcomeTests : IDisposable
+public sealed class ChangeOutcomeTests
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(20);
-
-    /// <summary>
-    /// Resets the exit code of the test process, because an in-process node sets it when the node is removed from the cluster.
-    /// </summary>
-    public void Dispose() => Environment.ExitCode = 0;
 
     [Fact]
     public async Task MemberRemove_exits_0_when_it_is_sent_to_the_member_being_removed()

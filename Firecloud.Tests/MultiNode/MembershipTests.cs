@@ -169,9 +169,6 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await PutAsync(4, "key", "value");
     }
 
-    // A removed node sets the exit code of the process, which is the test host here.
-    protected override void AfterAll() => Environment.ExitCode = 0;
-
     private Task ChangeAsync(int atNode, MemberOrder command, int? member = null, int? newNode = null)
     {
         string AddressOf(int? node) => node is { } known ? Cluster.NameOf(known) : "";

@@ -234,6 +234,8 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
     public async ValueTask DisposeAsync()
     {
         await Task.WhenAll(Up.ToArray().Select(CrashAsync));
+        // A node that is removed from the cluster sets the exit code of the process, which is the test host here.
+        Environment.ExitCode = 0;
         if (_ownsFolder)
             Directory.Delete(_folder!, recursive: true);
     }
