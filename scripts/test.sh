@@ -25,7 +25,8 @@ esac
 
 passed=0 failed=0 skipped=0
 results="$(mktemp -d)"
-trap 'rm -rf "$results"' EXIT
+# Background jobs ignore Ctrl-C, so the script stops their commands when it exits.
+trap 'for job in $(jobs -p); do pkill -P "$job" || true; done; rm -rf "$results"' EXIT
 
 step() { printf -- '--- [%d:%02d] %s\n' $((SECONDS / 60)) $((SECONDS % 60)) "$*"; }
 
@@ -101,13 +102,21 @@ check_formatting() {
 
 counter() { sed -n "s/.*<Counters [^>]*\b$1=\"\([0-9]*\)\".*/\1/p" "$2" | head -n 1; }
 
-# Runs the tests of one project and adds its results to the totals. A run that crashes or finds no tests counts as a failure.
+# run_tests NAME PROJECT FILTER [PREFIX...] runs tests and stores their results under NAME. PREFIX wraps the command.
 run_tests() {
-    local project="$1" file="$results/$1.trx" code=0 total=0 executed=0 ok=0
-    step "$project"
-    dotnet test "$project" --no-build -c Release --nologo --filter "$filter" --results-directory "$results" \
-        --logger "trx;LogFileName=$project.trx" --logger "console;verbosity=${FIRECLOUD_TEST_VERBOSITY:-minimal}" \
-        --blame-hang-timeout 10m --blame-hang-dump-type none < /dev/null || code=$?
+    local name="$1" project="$2" selected="$3" code=0
+    shift 3
+    "$@" dotnet test "$project" --no-build -c Release --nologo --filter "($filter)&($selected)" \
+        --results-directory "$results/$name" --logger "trx;LogFileName=results.trx" \
+        --logger "console;verbosity=${FIRECLOUD_TEST_VERBOSITY:-minimal}" \
+        --blame-hang-timeout 15m --blame-hang-dump-type none < /dev/null || code=$?
+    say "$code" > "$results/$name.code"
+}
+
+# Adds the results of one run to the totals. A run that crashed or found no tests counts as a failure.
+count_results() {
+    local name="$1" file="$results/$1/results.trx" code total=0 executed=0 ok=0
+    code="$(< "$results/$name.code")"
     if [[ -f "$file" ]]; then
         total="$(counter total "$file")" executed="$(counter executed "$file")" ok="$(counter passed "$file")"
     fi
@@ -115,10 +124,10 @@ run_tests() {
     failed=$((failed + executed - ok))
     skipped=$((skipped + total - executed))
     if ((total == 0)); then
-        say "$project: no test ran."
+        say "$name: no test ran."
         failed=$((failed + 1))
     elif ((code != 0 && executed == ok)); then
-        say "$project: no test failed, but the run exited with code $code. This counts as a failure."
+        say "$name: no test failed, but the run exited with code $code. This counts as a failure."
         failed=$((failed + 1))
     fi
 }
@@ -127,7 +136,10 @@ run_tests() {
 export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400
 
 need_sdk
-if [[ -n "$integration" ]]; then install_packages & fi
+if [[ -n "$integration" ]]; then
+    install_packages &
+    installer=$!
+fi
 step "Build"
 if ! dotnet build Firecloud.sln -c Release -v q --nologo < /dev/null; then
     say "The build failed; see the errors above."
@@ -135,6 +147,13 @@ if ! dotnet build Firecloud.sln -c Release -v q --nologo < /dev/null; then
     wait
     finish
 fi
+
+# The model checker needs much CPU time but has no deadlines. It runs in the background at the lowest priority, so it uses the
+# time in which the other tests wait.
+background="FullyQualifiedName~.ExplorerTests."
+foreground="FullyQualifiedName!~.ExplorerTests."
+run_tests model-checker Firecloud.Tests "$background" nice -n 19 > "$results/model-checker.log" 2>&1 &
+
 step "Formatting"
 check_formatting
 if [[ -n "$integration" ]]; then
@@ -144,7 +163,18 @@ if [[ -n "$integration" ]]; then
     if (need_build); then export FIRECLOUD_DLL="$dll"; fi
 fi
 end_compiler
-run_tests Firecloud.Tests
+step "Firecloud.Tests"
+run_tests unit Firecloud.Tests "$foreground"
+count_results unit
+if [[ -n "$integration" ]]; then
+    wait "$installer"
+    step "Firecloud.IntegrationTests"
+    run_tests integration Firecloud.IntegrationTests "$foreground"
+    count_results integration
+    end_compiler
+fi
+step "Model checker"
 wait
-if [[ -n "$integration" ]]; then run_tests Firecloud.IntegrationTests; end_compiler; fi
+cat "$results/model-checker.log"
+count_results model-checker
 finish
