@@ -21,7 +21,7 @@ namespace Firecloud.Transport;
 public sealed class FrameWays
 {
     /// <summary>Akka's name of the dispatcher whose actors run on the thread that received something for them.</summary>
-    public const string Lane = "akka.actor.firecloud-lane";
+    public const string Lane = "akka.actor.firecloud-inline-dispatcher";
 
     // With the fast path disabled, this many bytes may wait inside Akka.Remote for one peer before HasRoom returns false.
     private const int MaxBacklogBytes = 1 << 20;

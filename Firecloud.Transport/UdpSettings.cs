@@ -74,7 +74,7 @@ internal sealed class UdpSettings
         var intervalUs = TimeUs("probe-interval", 10, 1_000);
         Routes = new RouteSettings(
             intervalUs,
-            TimeUs("hearing-window", 3 * intervalUs / 1_000, 10_000),
+            TimeUs("link-timeout", 3 * intervalUs / 1_000, 10_000),
             TimeUs("hold-down", 100, 60_000)
         );
         RelayBytesPerSecond = Bytes("relay-rate", 0, 16L << 30);

@@ -19,7 +19,7 @@ write_config() {
         say "  node = $1"
         say "  members = [$(join "${list[@]}")]"
         say "  votes = [$(join "${counts[@]}")]"
-        say "  storage.folder = \"$(data_of "$1")\""
+        say "  storage.data-dir = \"$(data_of "$1")\""
         if [[ "${resp_ports[$1]:-none}" != none ]]; then say "  resp.listen = \"${servers[$1]%:*}:${resp_ports[$1]}\""; fi
         if [[ "${http_ports[$1]:-none}" != none ]]; then say "  http.listen = \"${servers[$1]%:*}:${http_ports[$1]}\""; fi
         say "}"

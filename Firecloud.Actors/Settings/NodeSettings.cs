@@ -24,13 +24,13 @@ public sealed class NodeSettings
         RequestTimeoutMs = reader.Milliseconds("request-timeout", 10, 600_000);
         Gateway = ReadGatewayLimits(reader);
         Proposer = new ProposerLimits(
-            reader.Int("coordinator.max-rounds", 16, 10_000_000),
+            reader.Int("coordinator.max-inflight-calls", 16, 10_000_000),
             reader.Int("coordinator.max-cached-keys", 16, 100_000_000),
-            reader.Int("coordinator.max-lingering", 0, 10_000_000),
-            reader.Milliseconds("coordinator.resend-after", 20, 60_000),
-            reader.Milliseconds("coordinator.read-patience", 1, 10_000),
-            reader.Milliseconds("coordinator.blind-after", 0, 60_000),
-            reader.Milliseconds("coordinator.drop-after", 0, 600_000)
+            reader.Int("coordinator.max-retransmit-backlog", 0, 10_000_000),
+            reader.Milliseconds("coordinator.retransmit-after", 20, 60_000),
+            reader.Milliseconds("coordinator.read-quorum-timeout", 1, 10_000),
+            reader.Milliseconds("coordinator.blind-write-delay", 0, 60_000),
+            reader.Milliseconds("coordinator.tombstone-purge-delay", 0, 600_000)
         )
         {
             MaxValue = Limits.Value,
@@ -43,8 +43,8 @@ public sealed class NodeSettings
         AnnounceMs = reader.Milliseconds("coordinator.announce-interval", 10, 60_000);
         MaxGateways = reader.Int("coordinator.max-gateways", 16, 10_000_000);
         FrameSize = reader.Bytes("frame-size", 1024, 1 << 20);
-        CompareMs = reader.Milliseconds("compare-interval", 20, 3_600_000);
-        HelloMs = reader.Milliseconds("hello-interval", 20, 60_000);
+        CompareMs = reader.Milliseconds("anti-entropy-interval", 20, 3_600_000);
+        HelloMs = reader.Milliseconds("heartbeat-interval", 20, 60_000);
         Kv739 = reader.Text("kv739") == "auto" ? null : reader.OnOff("kv739");
         Kv739MaxIds = reader.Int("kv739-max-ids", 16, 10_000_000);
         JoinsCluster = reader.OnOff("cluster");

@@ -38,7 +38,7 @@ public sealed class RespSettings
     {
         Listen = reader.Listen("listen");
         MaxClients = reader.Int("max-clients", 1, 1_000_000);
-        MaxStrangers = reader.Int("max-strangers", 1, 100_000);
+        MaxStrangers = reader.Int("max-unauthenticated-connections", 1, 100_000);
         MaxPipeline = reader.Int("max-pipeline", 1, 65_536);
         MaxQueryBytes = reader.Bytes("max-query-buffer", MiB, 1 << 30);
         MaxOutputBytes = reader.Bytes("max-output", MiB, 1 << 30);

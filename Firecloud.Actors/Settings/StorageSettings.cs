@@ -23,11 +23,11 @@ public sealed class StorageSettings
             ),
         };
         var folder = reader
-            .Text("folder")
+            .Text("data-dir")
             .Replace("{node}", self.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal)
             .Replace("{address}", $"{address.Host}-{address.Port}", StringComparison.Ordinal);
         if (string.IsNullOrWhiteSpace(folder))
-            throw reader.Wrong("folder", "\"\"", "empty; name a folder, for example /var/lib/firecloud/node-{node}.");
+            throw reader.Wrong("data-dir", "\"\"", "empty; name a folder, for example /var/lib/firecloud/node-{node}.");
         Folder = Target(Path.GetFullPath(folder));
         BlockCacheBytes = reader.MemoryBytes("block-cache", 64 * MiB);
         WriteBufferBytes = reader.LongBytes("write-buffer", MiB, 1 << 30);

@@ -153,7 +153,7 @@ internal static class InitCommand
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", votes)}}]
-                  storage.folder = {{ClientSystem.Quoted(data)}}
+                  storage.data-dir = {{ClientSystem.Quoted(data)}}
                   # Users of HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
                   resp.users = ["admin {{hash}} admin"]
                   # The web page, metrics and health probes. Use *:9808 and resp.tls to serve other machines.

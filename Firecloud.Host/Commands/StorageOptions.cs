@@ -10,7 +10,7 @@ internal static class StorageOptions
 {
     private static readonly Option<string?> Data = new("--data")
     {
-        Description = "The folder for this node's records; made where it does not exist (firecloud.storage.folder).",
+        Description = "The folder for this node's records; made where it does not exist (firecloud.storage.data-dir).",
         HelpName = "FOLDER",
     };
 
@@ -37,7 +37,7 @@ internal static class StorageOptions
                 new(
                     Data.Name,
                     ConfigurationFactory.ParseString(
-                        $"firecloud.storage {{\nkind = disk\nfolder = {ClientSystem.Quoted(folder)}\n}}"
+                        $"firecloud.storage {{\nkind = disk\ndata-dir = {ClientSystem.Quoted(folder)}\n}}"
                     )
                 ),
             ],

@@ -48,7 +48,7 @@ internal sealed class NodeMetrics : IDisposable
             s.Store is { Full: true } ? 1 : 0
         );
         Gauge("firecloud.store.size", "By", "Bytes of its tables on disk.", s => s.Store?.SizeBytes ?? 0);
-        Gauge("firecloud.store.to_merge", "By", "Bytes on disk that wait to be merged; much of it makes writes wait.", s =>
+        Gauge("firecloud.store.pending_compaction", "By", "Bytes on disk that wait to be merged; much of it makes writes wait.", s =>
             s.Store?.ToMergeBytes ?? 0
         );
         Gauge("firecloud.recovering", "{node}", "1 while it takes what it has lost from the others, else 0.", s =>
@@ -64,14 +64,14 @@ internal sealed class NodeMetrics : IDisposable
             s.Counters["requestsPending"]
         );
         Count(
-            "firecloud.questions.refused",
+            "firecloud.ballot.rejections",
             "{question}",
             "Questions of this owner that a replica refused, for another owner had a higher ballot: two nodes in conflict.",
             "questionsRefused"
         );
-        Count("firecloud.requests.taken", "{request}", "Requests of its Redis clients and its own process.", "requestsTaken");
+        Count("firecloud.requests.accepted", "{request}", "Requests of its Redis clients and its own process.", "requestsTaken");
         Count("firecloud.requests.forwarded", "{batch}", "Batches of requests that went to other owners.", "requestsForwarded");
-        Count("firecloud.records.heard", "{record}", "Records that it took from others by catching up or repair.", "heard");
+        Count("firecloud.records.repaired", "{record}", "Records that it took from others by catching up or repair.", "heard");
         Count("firecloud.records.divergent", "{key}", "Keys found with one version and two values: must stay 0.", "divergent");
         Count("firecloud.frames.bad", "{frame}", "Frames that were no message, and were dropped.", "badFrames");
         Count("firecloud.datagrams.forged", "{datagram}", "Datagrams whose seal was wrong.", "datagramsForged");

@@ -15,7 +15,7 @@ public sealed class DoctorCommandTests
         try
         {
             var settings =
-                $"node = 0, members = [\"{taken.Client.LocalEndPoint}\"], votes = [1], storage.folder = \"/proc/none\"";
+                $"node = 0, members = [\"{taken.Client.LocalEndPoint}\"], votes = [1], storage.data-dir = \"/proc/none\"";
             await File.WriteAllTextAsync(file, $"firecloud {{ {settings} }}");
             var found = await Command.RunAsync(Command.Host("doctor", "--config", file));
             Assert.Equal(1, found.ExitCode);
@@ -69,7 +69,7 @@ public sealed class DoctorCommandTests
                   node = 0
                   members = ["127.0.0.1:8808", "127.0.0.2:8808"]
                   votes = [2, 1]
-                  storage.folder = "{{folder}}/data"
+                  storage.data-dir = "{{folder}}/data"
                 }
                 """
             );

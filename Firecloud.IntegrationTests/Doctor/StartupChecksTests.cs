@@ -87,7 +87,7 @@ public sealed class StartupChecksTests : IDisposable
         await File.WriteAllTextAsync(
             file,
             $$"""
-            firecloud { node = 0, members = ["127.0.0.1:{{FreePorts.Udp(1)[0]}}"], votes = [1], storage.folder = "{{data}}" }
+            firecloud { node = 0, members = ["127.0.0.1:{{FreePorts.Udp(1)[0]}}"], votes = [1], storage.data-dir = "{{data}}" }
             {{settings}}
             """
         );

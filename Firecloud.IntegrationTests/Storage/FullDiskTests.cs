@@ -67,7 +67,7 @@ public class FullDiskTests
         using var disk = new SmallDisk(48);
         await using var cluster = await InProcessCluster.StartAsync(onDisk: true, settings: Small);
         await cluster.CrashAsync(2);
-        cluster.StartNode(2, $"firecloud.storage.folder = \"{disk.Folder}\""); // a new, empty and small one: it recovers
+        cluster.StartNode(2, $"firecloud.storage.data-dir = \"{disk.Folder}\""); // a new, empty and small one: it recovers
         await cluster.UntilAsync(2, s => s.State == "voting");
         disk.FillAllBut(256 << 10);
         for (var node = 0; node < 4; node++)

@@ -200,7 +200,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
         RespondOk(accept, from: [Master]);
 
-        Advance(milliseconds: 499); // coordinator.resend-after is 500 ms.
+        Advance(milliseconds: 499); // coordinator.retransmit-after is 500 ms.
         ExpectNoMsgAt(Replicas);
 
         Advance(milliseconds: 1);

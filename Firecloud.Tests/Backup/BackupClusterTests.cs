@@ -45,7 +45,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         BackupSummary summary = null!;
         Dictionary<string, BackupRecord> saved = [];
         await using (
-            var cluster = await InProcessCluster.StartAsync(settings: "firecloud.coordinator.drop-after = 100 ms", onDisk: onDisk)
+            var cluster = await InProcessCluster.StartAsync(settings: "firecloud.coordinator.tombstone-purge-delay = 100 ms", onDisk: onDisk)
         )
         {
             await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[1]}");
@@ -126,7 +126,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
     public async Task With_a_node_down_everything_done_is_in_it_and_without_a_quorum_it_ends_with_a_sentence()
     {
         await using var cluster = await InProcessCluster.StartAsync(
-            settings: "firecloud.coordinator.max-lingering = 0, firecloud.compare-interval = 1 h"
+            settings: "firecloud.coordinator.max-retransmit-backlog = 0, firecloud.anti-entropy-interval = 1 h"
         );
         await using var client = await FirecloudClient.ConnectAsync($"127.0.0.1:{cluster.Ports[0]}");
         for (var i = 0; i < 300; i++)

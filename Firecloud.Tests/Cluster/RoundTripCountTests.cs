@@ -13,7 +13,7 @@ public sealed class RoundTripCountTests
 
     // Everybody is asked at once: else it depends on who answers soonest how many messages a question is (QuestionsTests).
     private const string Settings =
-        "firecloud { shards = 1, cluster = off, coordinator { resend-after = 60 s, hedge-after = 0 s } }";
+        "firecloud { shards = 1, cluster = off, coordinator { retransmit-after = 60 s, hedge-after = 0 s } }";
 
     [Fact]
     public async Task Every_operation_on_an_untouched_key_costs_what_the_protocol_says()

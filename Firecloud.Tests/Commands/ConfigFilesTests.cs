@@ -33,7 +33,7 @@ public sealed class ConfigFilesTests : IDisposable
     [Theory]
     [InlineData("firecloud { node = 1 } # }", 1)]
     [InlineData("firecloud { node = 2 } // { [", 2)]
-    [InlineData("firecloud { node = 3, storage.folder = \"a{node}}\\\"}\" }", 3)]
+    [InlineData("firecloud { node = 3, storage.data-dir = \"a{node}}\\\"}\" }", 3)]
     [InlineData("mine = 4\nfirecloud.node = ${mine}", 4)]
     [InlineData("firecloud.node = 5\nakka { loglevel = INFO, actor.serializers.own = \"T\" }\nakka.cluster.roles = [a]", 5)]
     public void Comments_texts_and_substitutions_are_no_errors(string text, int node) =>

@@ -10,7 +10,7 @@ namespace Firecloud.Tests.MultiNode;
 public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     // With a small retransmission backlog, even a short partition leaves most missed writes to anti-entropy.
-    private const string SmallBacklog = $"{FastAntiEntropy}\nfirecloud.coordinator.max-lingering = 16";
+    private const string SmallBacklog = $"{FastAntiEntropy}\nfirecloud.coordinator.max-retransmit-backlog = 16";
 
     [Fact]
     public async Task An_isolated_node_catches_up_until_all_Merkle_trees_are_equal()
@@ -31,7 +31,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
 
     [Fact]
     public Task A_node_that_was_isolated_under_load_converges() =>
-        IsolateUnderLoadAsync($"{SmallBacklog}\nfirecloud.coordinator.drop-after = 200 ms", load => load.BurstAsync(300));
+        IsolateUnderLoadAsync($"{SmallBacklog}\nfirecloud.coordinator.tombstone-purge-delay = 200 ms", load => load.BurstAsync(300));
 
     [Fact]
     [Trait("Category", "Soak")]
@@ -48,7 +48,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     public async Task Tombstones_are_purged_only_after_every_member_has_accepted_them()
     {
         const int Keys = 300;
-        await StartClusterAsync($"{FastAntiEntropy}\nfirecloud.coordinator.drop-after = 0 ms");
+        await StartClusterAsync($"{FastAntiEntropy}\nfirecloud.coordinator.tombstone-purge-delay = 0 ms");
         await PutKeysAsync(Keys, 0);
         await IsolateNode3Async();
         await RunOnKeysAsync(Keys, [0], _ => Operation.Delete());
@@ -65,7 +65,7 @@ public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKi
     // The small backlog makes the owner purge most tombstones early, as the default backlog does in the soak test.
     [Fact]
     public Task A_mass_deletion_leaves_no_keys_in_stores_or_Merkle_trees() =>
-        DeleteManyAsync(keys: 2000, $"{FastAntiEntropy}\nfirecloud.coordinator {{ max-lingering = 320, drop-after = 200 ms }}");
+        DeleteManyAsync(keys: 2000, $"{FastAntiEntropy}\nfirecloud.coordinator {{ max-retransmit-backlog = 320, tombstone-purge-delay = 200 ms }}");
 
     [Fact]
     [Trait("Category", "Soak")]

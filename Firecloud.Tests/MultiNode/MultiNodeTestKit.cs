@@ -39,7 +39,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
         """;
 
     /// <summary>Settings that make replicas compare their Merkle trees often, so that they converge quickly.</summary>
-    protected const string FastAntiEntropy = "firecloud.compare-interval = 50 ms";
+    protected const string FastAntiEntropy = "firecloud.anti-entropy-interval = 50 ms";
 
     private const string TestKitConfig = """
         akka { loglevel = WARNING, test.startup-timeout = 60 s }

@@ -213,7 +213,7 @@ public sealed class RespLoginTests
     {
         var hash = PasswordHash.Create("open sesame"u8.ToArray(), 1000);
         await using var cluster = await InProcessCluster.StartWithRespAsync(
-            $"users = [\"default {hash} admin\"], max-strangers = 4, max-clients = 2, login-timeout = 2 s",
+            $"users = [\"default {hash} admin\"], max-unauthenticated-connections = 4, max-clients = 2, login-timeout = 2 s",
             2,
             1
         );

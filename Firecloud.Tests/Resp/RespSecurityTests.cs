@@ -128,7 +128,7 @@ public sealed class RespSecurityTests
     [InlineData("tls.client-ca = x", "firecloud.resp.tls.client-ca = \"x\"", "name tls.certificate")]
     [InlineData("tls.client-crl = x", "firecloud.resp.tls.client-crl = \"x\"", "name tls.client-ca too")]
     [InlineData("tls.subject-is-user = on", "firecloud.resp.tls.subject-is-user = on", "name tls.client-ca too")]
-    [InlineData("max-strangers = 0", "firecloud.resp.max-strangers = 0", "1 to 100000 are allowed")]
+    [InlineData("max-unauthenticated-connections = 0", "firecloud.resp.max-unauthenticated-connections = 0", "1 to 100000 are allowed")]
     [InlineData("login-timeout = 1 ms", "firecloud.resp.login-timeout = 1 ms", "100 ms to")]
     [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "to 7200000 ms are allowed")]
     [InlineData("protected-mode = perhaps", "firecloud.resp.protected-mode = perhaps", "give on or off")]

@@ -40,11 +40,11 @@ public sealed class EnvironmentSettingsTests
     public void Lists_may_be_numbered_and_brackets_are_no_lists_elsewhere()
     {
         var variables = Enumerable.Range(0, 11).ToDictionary(i => $"AKKA__CLUSTER__ROLES__{i}", i => $"r{i}");
-        variables.Add("FIRECLOUD__STORAGE__FOLDER", "{address}");
+        variables.Add("FIRECLOUD__STORAGE__DATA_DIR", "{address}");
         variables.Add("FIRECLOUD__HTTP__LISTEN", "[::]:9808");
         var config = SettingsLayer.Join(EnvironmentSettings.Read(variables));
         Assert.Equal(Enumerable.Range(0, 11).Select(i => $"r{i}"), config.GetStringList("akka.cluster.roles"));
-        Assert.Equal("{address}", config.GetString("firecloud.storage.folder"));
+        Assert.Equal("{address}", config.GetString("firecloud.storage.data-dir"));
         Assert.Equal("[::]:9808", config.GetString("firecloud.http.listen"));
     }
 

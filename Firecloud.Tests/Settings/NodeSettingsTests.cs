@@ -27,7 +27,7 @@ public class NodeSettingsTests
             Directory.CreateSymbolicLink(Path.Combine(root, "second"), Path.Combine(root, "first"));
             foreach (var name in new[] { "disk/node", "disk/node/", "first", "second/" })
             {
-                var storage = Read($"firecloud.storage.folder = \"{root}/{name}\"").Storage;
+                var storage = Read($"firecloud.storage.data-dir = \"{root}/{name}\"").Storage;
                 Assert.Equal(disk, storage.Folder);
                 Assert.Equal(disk + ".damaged-1", Assert.Single(storage.SetAside()));
             }
@@ -106,13 +106,13 @@ public class NodeSettingsTests
     [InlineData("firecloud.shards = 0", "firecloud.shards = 0", "1 to 65536 are allowed")]
     [InlineData("firecloud.shards = 65537", "firecloud.shards = 65537", "1 to 65536 are allowed")]
     [InlineData("firecloud.storage.kind = disc", "firecloud.storage.kind = disc", "use disk, or memory")]
-    [InlineData("firecloud.storage.folder = null", "firecloud.storage.folder = null", "expected a string")]
+    [InlineData("firecloud.storage.data-dir = null", "firecloud.storage.data-dir = null", "expected a string")]
     [InlineData(
         "akka.remote.firecloud-udp.secret = []",
         "akka.remote.firecloud-udp.secret is not a setting",
         "nearest one is akka.remote.firecloud-udp.secrets"
     )]
-    [InlineData("firecloud.storage.folder = \"\"", "firecloud.storage.folder = ", "name a folder")]
+    [InlineData("firecloud.storage.data-dir = \"\"", "firecloud.storage.data-dir = ", "name a folder")]
     [InlineData("firecloud.storage.block-cache = 1 KiB", "firecloud.storage.block-cache = 1024 B", "1048576 B to")]
     [InlineData(
         "firecloud.storage.reserve = 1 MiB",
@@ -128,8 +128,8 @@ public class NodeSettingsTests
     [InlineData("firecloud.request-timeout = infinite", "firecloud.request-timeout = infinite", "give a number from 10 ms")]
     [InlineData("firecloud.gateway.max-pending = 0", "firecloud.gateway.max-pending = 0", "1 to 1000000 are allowed")]
     [InlineData(
-        "firecloud.coordinator.max-rounds = 99999999999",
-        "firecloud.coordinator.max-rounds = 99999999999",
+        "firecloud.coordinator.max-inflight-calls = 99999999999",
+        "firecloud.coordinator.max-inflight-calls = 99999999999",
         "16 to 10000000 are allowed"
     )]
     [InlineData("firecloud.frame-size = 2 MiB", "firecloud.frame-size = 2097152 B", "1024 B to 1048576 B are allowed")]
@@ -151,7 +151,7 @@ public class NodeSettingsTests
     [InlineData("200 ms", 2000)]
     [InlineData("60 s", 180_000)]
     public void A_member_has_three_greetings_time_to_answer(string interval, int deafAfterMs) =>
-        Assert.Equal(deafAfterMs, Read($"firecloud.hello-interval = {interval}").DeafAfterMs);
+        Assert.Equal(deafAfterMs, Read($"firecloud.heartbeat-interval = {interval}").DeafAfterMs);
 
     [Fact]
     public void The_fingerprint_tells_other_members_votes_and_shards_apart_but_not_the_node()

@@ -328,7 +328,7 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData("max-datagram = 100 B", "max-datagram = 100 B: must be 1200 to 65507 bytes")]
     [InlineData("members = [\"nonsense\"]", "members = nonsense: each must be host:port")]
     [InlineData("members = [\"a:1\", \"A:1\"]", "members = a:1: each once")]
-    [InlineData("hearing-window = 50 ms", "hearing-window = 50 ms: must be 75 ms to 10000 ms")]
+    [InlineData("link-timeout = 50 ms", "link-timeout = 50 ms: must be 75 ms to 10000 ms")]
     [InlineData("relay-rate = -1 B", "relay-rate = -1 B: must be 0 to")]
     [InlineData("datagrams-per-call = 0", "datagrams-per-call = 0: must be 1 to 64")]
     [InlineData("datagrams-per-call = 65", "datagrams-per-call = 65: must be 1 to 64")]

@@ -130,7 +130,7 @@ internal static class RespInfo
             ("members_changing", status.Change is null ? 0 : 1),
             ("shards", status.Shards),
             ("shards_held", status.Counters.GetValueOrDefault("shardsHeld")),
-            ("requests_taken", status.Counters.GetValueOrDefault("requestsTaken")),
+            ("requests_accepted", status.Counters.GetValueOrDefault("requestsTaken")),
         ];
     }
 }

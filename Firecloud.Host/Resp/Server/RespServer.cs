@@ -194,7 +194,7 @@ internal sealed class RespServer : IAsyncDisposable
     public void LogOut(RespPlace place)
     {
         Places.LogOut(place, Time.MonotonicMs(), out var gone);
-        CutStranger(gone, "more came than firecloud.resp.max-strangers");
+        CutStranger(gone, "more came than firecloud.resp.max-unauthenticated-connections");
     }
 
     /// <summary>Somebody speaks HTTP.</summary>
@@ -221,7 +221,7 @@ internal sealed class RespServer : IAsyncDisposable
     {
         TcpProgress.KeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
         var place = Places.Enter(context, Time.MonotonicMs(), out var gone);
-        CutStranger(gone, "more came than firecloud.resp.max-strangers");
+        CutStranger(gone, "more came than firecloud.resp.max-unauthenticated-connections");
         context.Features.Set(place);
         try
         {

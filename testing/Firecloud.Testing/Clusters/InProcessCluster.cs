@@ -37,7 +37,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
               votes = [{{string.Join(", ", votes)}}]
               storage {
                 kind = {{(onDisk ? "disk" : "memory")}}
-                folder = "{{_folder}}/node-{node}/store"
+                data-dir = "{{_folder}}/node-{node}/store"
                 block-cache = 4 MiB
                 write-buffer = 4 MiB
               }
@@ -131,7 +131,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         var members = Enumerable.Range(0, Math.Max(Count, place + 1)).Select(i => NameOf(i == place ? node : i)).ToArray();
         // Who has a folder has the settings of before.
         var votes = folderOf is null ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]" : "";
-        var folder = _folder is null ? "" : $"firecloud.storage.folder = \"{FolderOf(folderOf ?? node)}\"";
+        var folder = _folder is null ? "" : $"firecloud.storage.data-dir = \"{FolderOf(folderOf ?? node)}\"";
         return StartNode(
             node,
             $"""

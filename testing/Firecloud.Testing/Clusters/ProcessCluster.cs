@@ -259,7 +259,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
               members = [{{string.Join(", ", members.Select(member => $"\"{member}\""))}}]
               votes = [{{string.Join(", ", votes)}}]
               storage.kind = {{(_options.OnDisk ? "disk" : "memory")}}
-              storage.folder = "{{FolderOf(node)}}"
+              storage.data-dir = "{{FolderOf(node)}}"
               resp.listen = "{{(respPort is null ? "" : $"{host}:{respPort}")}}"
             }
             {{_options.Settings}}
