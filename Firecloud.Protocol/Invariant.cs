@@ -3,30 +3,33 @@ using System.Runtime.CompilerServices;
 
 namespace Firecloud.Protocol;
 
-/// <summary>A broken invariant: a bug in Firecloud, never the result of bad input. The node stops.</summary>
+/// <summary>
+/// The exception that is thrown when an internal invariant is violated. It always indicates a bug in Firecloud, never invalid
+/// input, and it stops the node.
+/// </summary>
 public sealed class InvariantViolationException : Exception
 {
-    /// <summary>Creates the exception without a message.</summary>
+    /// <summary>Initializes a new instance with the default message.</summary>
     public InvariantViolationException() { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">What was expected, with the values seen.</param>
+    /// <summary>Initializes a new instance with the specified message.</summary>
+    /// <param name="message">A description of the expected condition and the actual values.</param>
     public InvariantViolationException(string message)
         : base(message) { }
 
-    /// <summary>Creates the exception around another one.</summary>
-    /// <param name="message">What was expected, with the values seen.</param>
-    /// <param name="innerException">The cause.</param>
+    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
+    /// <param name="message">A description of the expected condition and the actual values.</param>
+    /// <param name="innerException">The exception that caused this exception.</param>
     public InvariantViolationException(string message, Exception innerException)
         : base(message, innerException) { }
 }
 
-/// <summary>Assertions that stay on in Release.</summary>
+/// <summary>Provides assertions that are also checked in release builds.</summary>
 internal static class Invariant
 {
-    /// <summary>Throws when <paramref name="condition"/> does not hold.</summary>
-    /// <param name="condition">What must be true.</param>
-    /// <param name="expression">Filled in by the compiler.</param>
+    /// <summary>Throws an exception if <paramref name="condition"/> is false.</summary>
+    /// <param name="condition">The condition that must be true.</param>
+    /// <param name="expression">The source text of the condition, supplied by the compiler.</param>
     /// <exception cref="InvariantViolationException">The condition is false.</exception>
     public static void That(
         [DoesNotReturnIf(false)] bool condition,
@@ -39,5 +42,5 @@ internal static class Invariant
 
     [DoesNotReturn]
     private static void Broken(string expression) =>
-        throw new InvariantViolationException($"Broken invariant: {expression}. This is a bug in Firecloud; please report it.");
+        throw new InvariantViolationException($"Invariant violated: {expression}. This is a bug in Firecloud. Please report it.");
 }

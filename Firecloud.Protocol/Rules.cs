@@ -1,168 +1,215 @@
-// Rules.cs - the rules of protocol.md whose absence looks harmless, each under its own name.
+// Each member of Rules implements one protocol rule that looks optional but is required for correctness. Production code uses
+// only the instance Rules.Protocol, and no public API accepts another.
 //
-// Production has one instance, Protocol, and nothing public takes another. The simulator derives variants that leave one rule
-// out ("planted bugs") and proves that it would notice: docs/testing.md has the table. Names in brackets are those of
-// section 10.
-// WATCH    a change here is a change of the protocol: shared by every class of this folder, so never by the way.
+// The simulator derives mutants that each disable one rule, and verifies that it detects the resulting violation. The mutants are
+// listed in docs/testing.md and under "Mutants" in docs/protocol.md.
+//
+// Any change to this file changes the protocol and must be validated with the simulator.
 namespace Firecloud.Protocol;
 
-/// <summary>Decisions that linearizability rests on.</summary>
+/// <summary>
+/// The protocol rules that linearizability depends on. The members are virtual so that tests can disable individual rules.
+/// </summary>
 internal class Rules
 {
-    /// <summary>The protocol as it is.</summary>
+    /// <summary>The standard rules, which production code always uses.</summary>
     public static readonly Rules Protocol = new();
 
     protected Rules() { }
 
-    // ---- Counting (sections 2 to 4) ----
+    // ---- Voting and replica operations ----
 
-    /// <summary>More than half of all votes, each member once; else two disjoint sets both decide (quorum2).</summary>
+    /// <summary>
+    /// Returns true if the members have more than half of all votes. A weaker test would let two disjoint sets of members both
+    /// decide. Mutant: quorum2.
+    /// </summary>
     public virtual bool IsQuorum(Votes votes, uint members) => votes.IsQuorum(members);
 
-    /// <summary>Who answered: the node that signed, not the last hop; else one vote counts twice (quorum2).</summary>
+    /// <summary>
+    /// Returns the member that a response is attributed to. This must be the authenticated sender rather than the last relay, or
+    /// one vote could count twice. Mutant: quorum2.
+    /// </summary>
     public virtual int Origin(ReplicaAnswer answer) => answer.From;
 
     /// <summary>
-    /// An answer of a life that another counted answer outdates is not counted (nolives): its promise is forgotten.
+    /// Returns true if a response comes from an outdated incarnation of a member. Such a response must not count, because the
+    /// member has since lost the promise that it made. Mutant: nolives.
     /// </summary>
     public virtual bool IsOutdated(long knownLife, long ownLife) => knownLife > ownLife;
 
     /// <summary>
-    /// A record that was not taken by an Accept is not held (countheard): what nobody chose would be read, then lost.
+    /// Returns true if a stored record counts towards a quorum. A record that was copied rather than accepted must not count, or
+    /// a value that was never chosen could be read and then lost. Mutant: countheard.
     /// </summary>
     public virtual bool CountsAsHeld(in StoredRecord answer) => !answer.Heard;
 
     /// <summary>
-    /// What an outdated life answered is not told either (newestcounted): its record may be deleted, and dropped by all that
-    /// count.
+    /// Returns the members whose returned records may be used. Records from outdated incarnations are excluded, because they may
+    /// have been deleted and purged on all other members. Mutant: newestcounted.
     /// </summary>
     public virtual uint Tells(uint counted, uint answered) => counted;
 
     /// <summary>
-    /// Who takes a record in another way than by an Accept promises its ballot, in the same sync (heardabove): else an older
-    /// owner may still write below that record, and be told by this replica that it keeps the write.
+    /// Gets a value indicating whether a replica that copies a record also promises the record's ballot in the same sync.
+    /// Otherwise, the replica could acknowledge an older owner's write without storing it. Mutant: heardabove.
     /// </summary>
     public virtual bool HearingPromises => true;
 
     /// <summary>
-    /// An owner that meets a version above its ballot has lost the shard (heardabove), whatever was promised to it.
+    /// Returns true if an owner has lost its shard because it has encountered a version above its own ballot, regardless of any
+    /// promises that it received. Mutant: heardabove.
     /// </summary>
     public virtual bool HasLost(EntryVersion newest, Ballot held) => newest.Ballot > held;
 
     /// <summary>
-    /// A replica refuses an Accept below the ballot of its own record (heardabove): it would not keep what it says ok to.
+    /// Returns true if an Accept must be rejected because its ballot is lower than that of the stored record. The replica would
+    /// otherwise acknowledge a record that it does not store. Mutant: heardabove.
     /// </summary>
     public virtual bool IsBelow(Ballot ballot, in RecordFacts own) => ballot < own.Version.Ballot;
 
     /// <summary>
-    /// Everything but a Read promises (lookupnopromise): an older owner could still write between Lookup and Accept.
+    /// Returns true if the operation makes the replica promise its ballot, which applies to every operation except Read. Without
+    /// the promise, an older owner could write between a Prepare and its Accept. Mutant: lookupnopromise.
     /// </summary>
     public virtual bool Promises(ReplicaAsk ask) => ask != ReplicaAsk.Read;
 
     /// <summary>
-    /// One count never mixes epochs, and no request outlives its own (keepballot): quorums of both need not meet.
+    /// Returns true if a message belongs to the local epoch. Votes from different epochs must never be combined, because their
+    /// quorums need not intersect. Mutant: keepballot.
     /// </summary>
     public virtual bool SameEpoch(uint theirs, uint own) => theirs == own;
 
-    /// <summary>Drawn at every start (noboot): else two lives of a node give one version to two values.</summary>
+    /// <summary>
+    /// Returns the boot ID to include in a ballot. Without a new random ID at every start, a restarted node could assign the same
+    /// version to two values. Mutant: noboot.
+    /// </summary>
     public virtual ulong BootOfBallot(ulong boot) => boot;
 
     /// <summary>
-    /// Nothing is told before what it rests on is synced (unsynced): a crash would take back a promise, or a record that others
-    /// have counted.
+    /// Gets a value indicating whether a replica syncs its state before it sends a response that depends on that state.
+    /// Otherwise, a crash could revoke a promise or a record that a quorum has counted. Mutant: unsynced.
     /// </summary>
     public virtual bool SyncsBeforeAnswering => true;
 
     /// <summary>
-    /// What names a record may overtake a sync, but not what is not synced yet of its own key (unsyncedread): a record that was
-    /// read and then lost.
+    /// Returns true if the key's record is durable, so that a response can return it without waiting for the pending sync. An
+    /// unsynced record could be read and then lost in a crash. Mutant: unsyncedread.
     /// </summary>
     public virtual bool IsRecordSynced(IRecordStore store, in ReplicaItem item) => store.IsSynced(item.Shard, item.Key);
 
     /// <summary>
-    /// What promises may overtake a sync where the same ballot is promised already, and that is synced (unsyncedpromise): a crash
-    /// would take back what a quorum rests on.
+    /// Returns true if the same ballot is already durably promised, so that the response need not wait for the pending sync. A
+    /// crash could revoke an unsynced promise that a quorum depends on. Mutant: unsyncedpromise.
     /// </summary>
     public virtual bool IsPromiseSynced(IRecordStore store, in ReplicaItem item) =>
         item.Ballot == store.GetPromised(item.Shard) && store.IsPromiseSynced(item.Shard);
 
-    // ---- Members that change (section 9) ----
+    // ---- Reconfiguration ----
 
     /// <summary>
-    /// A memory is that of one member, in the place to which it came then (readdold): who was removed has missed
-    /// what was dropped since.
+    /// Returns true if a store belongs to the current occupant of a member slot. A member that was removed and added again must
+    /// not vote with its old store, because it has missed the purges in between. Mutant: readdold.
     /// </summary>
     public virtual bool IsMemoryOf(StoreIdentity memory, Member member) => memory.Since == member.Since;
 
     /// <summary>
-    /// Whether a message of another epoch is taken (oldread, oldchunk, and others): quorums of both epochs need not meet. What a
-    /// gateway asks and is told does: a request names the ballot that it rests on, and what was decided stays so.
+    /// Returns true if a message is accepted from another epoch. Most messages are not, because the quorums of different epochs
+    /// need not intersect. Gateway requests and replies are safe, because a request specifies its ballot and decided results
+    /// never change. Mutants: oldread, oldchunk.
     /// </summary>
     public virtual bool MayCross(object message) =>
         message is RequestBatch or ReplyBatch or ConfigurationNews or ConfigurationQuestion;
 
     /// <summary>
-    /// Votes follow only where each quorum of them meets every one by which something may be chosen (jump): else nobody would
-    /// find it.
+    /// Returns true if the next epoch may use the given votes. Every new quorum must intersect every earlier quorum that may have
+    /// chosen a record, or that record could be lost. Mutant: jump.
     /// </summary>
     public virtual bool MayBecome(ConfigurationRecord record, Votes votes) => record.MayBecome(votes);
 
-    // ---- Reading (section 5) ----
+    // ---- Reads ----
 
-    /// <summary>A get needs a Confirm (joinread): a newer owner's put may have finished before the get began.</summary>
+    /// <summary>
+    /// Gets a value indicating whether an owner must confirm its ballot before it serves a get. A newer owner's put may have
+    /// completed before the get started. Mutant: joinread.
+    /// </summary>
     public virtual bool NeedsConfirm => true;
 
     /// <summary>
-    /// A get waits for a Confirm that was sent after it arrived: one under way proves nothing about later gets (joinread).
+    /// Gets a value indicating whether a get requires a Confirm call that was sent after the get arrived. An earlier call does
+    /// not prove that the ballot is still current. Mutant: joinread.
     /// </summary>
     public virtual bool SealsConfirms => true;
 
-    /// <summary>A get tells only a record that is decided (nochosen): what is in flight may yet be lost.</summary>
+    /// <summary>
+    /// Returns true if a record is chosen and may therefore be returned by a get. A record that is still in flight may be lost.
+    /// Mutant: nochosen.
+    /// </summary>
     public virtual bool IsChosen(Record record, KeyState state) => record.Version <= state.ChosenUpTo;
 
-    /// <summary>The newest version looked up is chosen only where a quorum of the answers holds it (nowriteback).</summary>
+    /// <summary>
+    /// Returns true if a Prepare call proves that the latest version is chosen, which requires a quorum to have accepted that
+    /// version. Mutant: nowriteback.
+    /// </summary>
     public virtual bool LookupDecides(RecordRound round, Votes votes, EntryVersion newest) =>
         round.HeldByQuorum(votes, newest, this);
 
-    /// <summary>The newest version that a Read finds is chosen only where a quorum of the answers holds it (anyread).</summary>
+    /// <summary>
+    /// Returns true if a quorum read proves that the latest version is chosen, which requires a quorum to have accepted that
+    /// version. Mutant: anyread.
+    /// </summary>
     public virtual bool ReadDecides(RecordRound round, Votes votes, EntryVersion newest) =>
         round.HeldByQuorum(votes, newest, this);
 
-    /// <summary>A value that was withheld is not told as none (withheldvalue).</summary>
+    /// <summary>
+    /// Returns true if a Read response includes the value. A large value that was omitted from the response must not be reported
+    /// as absent. Mutant: withheldvalue.
+    /// </summary>
     public virtual bool KnowsValue(in StoredRecord newest) => !newest.Withheld;
 
     /// <summary>
-    /// A scan tells only what a quorum holds (anyscan): what one member still holds may be deleted, and dropped by all others.
+    /// Returns true if a scan may return a record, which requires a quorum to have accepted it. A record on fewer members may
+    /// have been deleted and purged on all others. Mutant: anyscan.
     /// </summary>
     public virtual bool ScanDecides(Votes votes, uint holders) => IsQuorum(votes, holders);
 
-    /// <summary>A key with a write or a Lookup under way stays in the cache (evictinflight, evictlookup).</summary>
+    /// <summary>
+    /// Returns true if a key can be evicted from the cache. A key with an in-flight write or Prepare call must stay, or a later
+    /// operation could use an outdated value. Mutants: evictinflight, evictlookup.
+    /// </summary>
     public virtual bool MayEvict(KeyState state) => state.IsIdle;
 
     /// <summary>
-    /// A blind write does not overtake a Lookup of its key (evictlookup): what waits for it would be computed on less.
+    /// Returns true if an operation may execute as a blind write. A blind write must not overtake a Prepare call for its key, or
+    /// the waiting requests could use an outdated value. Mutant: evictlookup.
     /// </summary>
     public virtual bool MayGoBlind(KeyState state, in Job job) =>
         state.Lookup is null && job.Fresh && job.Request.Operation.IsBlind;
 
-    /// <summary>A Lookup that a write of its key has overtaken tells nothing any more (evictlookup).</summary>
+    /// <summary>
+    /// Returns true if the result of a Prepare call is obsolete, because the key was written while the call was in flight.
+    /// Mutant: evictlookup.
+    /// </summary>
     public virtual bool IsVoid(KeyState state) => state.Latest is not null;
 
-    // ---- At most once (section 6) ----
+    // ---- At-most-once execution ----
 
-    /// <summary>Batches of one gateway are run in the order sent, or not at all (reordered).</summary>
+    /// <summary>
+    /// Returns true if a batch is newer than the last one from its gateway. Batches must execute in the order sent or not at all.
+    /// Mutant: reordered.
+    /// </summary>
     public virtual bool InOrder(GatewayPeer gateway, ulong serial) => serial > gateway.LastSerial;
 
     /// <summary>
-    /// Rules 1 to 3: attempt 1 under the ballot that it named (blindanyballot) and before any later one (samepath); only that may
-    /// take the blind path.
+    /// Returns true if a request is a first attempt that executes under the ballot that it specified and before any of its
+    /// retries. Only such an attempt may be a blind write. Mutants: blindanyballot, samepath.
     /// </summary>
     public virtual bool IsFresh(Request request, Ballot held, bool isOvertaken) =>
         request.Attempt == 1 && request.Named == held && !isOvertaken;
 
     /// <summary>
-    /// Rule 2: never below the floor's ballot nor, for a later attempt, below the one that attempt 1 was sent to (lowretry).
-    /// Where the attempts may overtake each other, strictly above it: no coordinator holds the largest boot.
+    /// Returns the lowest ballot under which a request may execute. This is the ballot of the request's floor or, for a retry,
+    /// the first attempt's ballot if that is higher. If attempts can be reordered, the maximum boot ID forces a strictly higher
+    /// ballot, because no coordinator uses that ID. Mutant: lowretry.
     /// </summary>
     public virtual Ballot LeastBallot(Request request)
     {
@@ -174,7 +221,8 @@ internal class Rules
     }
 
     /// <summary>
-    /// Rule 8: nobody but a member lifts a shard's round far above what is known here (farfloor): rounds would be used up.
+    /// Returns true if a requested ballot is within the ballot jump limit. Only members may raise a shard's round far above the
+    /// highest known round, because a client could otherwise exhaust all rounds. Mutant: farfloor.
     /// </summary>
     public virtual bool IsInReach(Ballot named, Ballot seen, bool isTrusted)
     {
@@ -183,151 +231,200 @@ internal class Rules
     }
 
     /// <summary>
-    /// Rule 9: attempt 1 of a gateway whose order may have been forgotten was sent since it is known again (forgottenorder): a
-    /// later attempt may have been run before that.
+    /// Returns true if a first attempt was provably sent after its gateway was added to the gateway table. If the gateway had
+    /// been evicted, an older first attempt could arrive after its retry has executed. Mutant: forgottenorder.
     /// </summary>
     public virtual bool IsSentSince(Request request, ulong knownFrom) =>
         knownFrom == 0 || (request.Floor.Ballot == request.Named && request.Floor.Sequence > knownFrom);
 
-    /// <summary>Rule 4: a blind write starts the list of ids anew and owns up to it.</summary>
+    /// <summary>
+    /// Creates the record for a blind write, which starts a new deduplication list and sets the deduplication watermark to cover
+    /// all earlier versions.
+    /// </summary>
     public virtual Record Blind(EntryVersion version, RequestId request, in Decision decision) =>
         Record.Blind(version, request, decision);
 
-    /// <summary>Rule 5: the id of an earlier attempt may have fallen off the list (nofloor).</summary>
+    /// <summary>
+    /// Returns true if an earlier attempt of the request may have been evicted from the record's deduplication list. Mutant:
+    /// nofloor.
+    /// </summary>
     public virtual bool MayBeForgotten(Record latest, Request request) => latest.Forgotten > request.Floor;
 
-    /// <summary>Rule 6: the "no" of a later attempt is written (nofence), to bury what earlier ones left somewhere.</summary>
+    /// <summary>
+    /// Returns true if a failed condition must be stored in the record. This is required for retries, to supersede any partial
+    /// write from an earlier attempt. Mutant: nofence.
+    /// </summary>
     public virtual bool WritesNo(bool fresh) => !fresh;
 
-    /// <summary>Rule 6: a "no" that no record keeps counts only while there was no second attempt (loosenno).</summary>
+    /// <summary>
+    /// Returns true if the gateway may treat a failed condition as final. A failure that is not stored in the record is final
+    /// only if no second attempt has been sent. Mutant: loosenno.
+    /// </summary>
     public virtual bool TakesNo(Reply reply, int attempts) => reply.Kept || (attempts == 1 && reply.Attempt == 1);
 
-    // ---- Lost memory (section 7) ----
+    // ---- Recovery ----
 
-    /// <summary>Who hears of a new life keeps it before it sends its state (noregister): else old promises still count.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a replica stores a recovering member's new incarnation number before it transfers its
+    /// state. Otherwise, the member's lost promises would still count. Mutant: noregister.
+    /// </summary>
     public virtual bool NotesLives => true;
 
     /// <summary>
-    /// A new life is above every one of earlier epochs (lifetwice): who noted those may be no members any more, and a life
-    /// that two memories have counts for both.
+    /// Returns a new incarnation number that exceeds those of all earlier epochs. The members that stored the earlier numbers may
+    /// have left, and a reused number would let responses from a lost store count. Mutant: lifetwice.
     /// </summary>
     public virtual long LifeAfter(long known, uint epoch) => Lives.After(known, epoch);
 
     /// <summary>
-    /// A transfer brings what was dropped, read after the records (droppedfirst): else a late packet brings it back.
+    /// Returns the purge watermark that a recovering replica adopts from a chunk. The sender must read the watermark after the
+    /// records, or a delayed message could restore a deleted value. Mutant: droppedfirst.
     /// </summary>
     public virtual EntryVersion DroppedIn(StateChunk chunk) => chunk.Dropped;
 
-    // ---- Dropped tombstones (section 8) ----
+    // ---- Tombstone purging ----
 
     /// <summary>
-    /// What is not held is not taken at or below the dropped version (nodropped): a late packet would bring it back.
+    /// Returns true if an Accept must be rejected because the key is not stored and the version is not above the purge watermark.
+    /// A delayed message could otherwise restore a deleted value. Mutant: nodropped.
     /// </summary>
     public virtual bool IsTooOld(in RecordFacts own, EntryVersion version, EntryVersion dropped) =>
         !own.Held && version <= dropped;
 
-    /// <summary>What is too old to be taken is not heard of either (exchangefree): an exchange is no way around that.</summary>
+    /// <summary>
+    /// Returns true if a copied record must be rejected because the key is not stored and the version is not above the purge
+    /// watermark. Anti-entropy could otherwise restore a deleted value. Mutant: exchangefree.
+    /// </summary>
     public virtual bool IsTooOldToHear(in RecordFacts own, EntryVersion version, EntryVersion dropped) =>
         !own.Held && version <= dropped;
 
     /// <summary>
-    /// A tombstone is dropped only when every member has accepted it, counted as in section 4 (dropquorum, dropsurvey): a member
-    /// that has not may bring the old value back.
+    /// Returns true if a tombstone can be purged, which requires every member to have accepted it. A member without the tombstone
+    /// could restore the old value. Mutants: dropquorum, dropsurvey.
     /// </summary>
     public virtual bool MayDrop(Votes votes, uint accepted) => accepted == votes.AllMembers;
 
-    /// <summary>What a member could not take is written again only if it is the newest (rewriteold).</summary>
+    /// <summary>
+    /// Gets a value indicating whether a record that a replica rejected as too old is rewritten only if it is still the key's
+    /// latest record. Mutant: rewriteold.
+    /// </summary>
     public virtual bool RewritesNewest => true;
 
-    /// <summary>An absent key has forgotten every id up to the dropped version (noforgotten).</summary>
+    /// <summary>
+    /// Returns the record of an absent key. Its deduplication watermark equals the purge watermark, because purged tombstones may
+    /// have contained requests up to that version. Mutant: noforgotten.
+    /// </summary>
     public virtual Record Absent(EntryVersion dropped) => Record.Absent(dropped);
 
-    // ---- Expiry (section 11) ----
+    // ---- Expiration ----
 
-    /// <summary>A value has expired once the own clock says so (earlyexpiry, lateexpiry); nobody else's clock counts.</summary>
+    /// <summary>
+    /// Returns true if the value has expired according to the local clock. The clocks of other nodes are never used. Mutants:
+    /// earlyexpiry, lateexpiry.
+    /// </summary>
     public virtual bool IsOver(Record record, long wallMs) => record.Expires != 0 && record.Expires <= wallMs;
 
     /// <summary>
-    /// By which clock an owner judges a value: a lease by the time for which it has known of it (leasebyclock), so that no wall
-    /// clock ends one early.
+    /// Returns the time against which an owner checks a value's expiration. For a lease, the time is derived from the monotonic
+    /// clock, so that a wall-clock jump cannot end the lease early. Mutant: leasebyclock.
     /// </summary>
     public virtual long ClockFor(Record record, long wallMs, long knownForMs) =>
         record.LeaseMs == 0 ? wallMs : record.ExpiresAt - record.LeaseMs + knownForMs;
 
     /// <summary>
-    /// When an owner adopts a leased record of an earlier ballot that is not known to be chosen, it measures the lease from the
-    /// time of adoption, even if the key is later evicted from its cache. The time of the takeover would be too early, because a
-    /// deposed owner may have written the record long afterwards. The mutant "adoptedlease" disables this rule.
+    /// Gets a value indicating whether an owner measures an inherited lease that is not known to be chosen from the time of
+    /// adoption, even after the key is evicted from its cache. The time of the takeover would be too early, because a deposed
+    /// owner may have written the record long afterwards. Mutant: adoptedlease.
     /// </summary>
     public virtual bool TracksAdoptedLeases => true;
 
-    /// <summary>When a replica reports a value as expired, the owner looks at its own clock too (believedreport).</summary>
+    /// <summary>
+    /// Returns true if a value that a replica reported as expired has also expired according to the owner's clock. Mutant:
+    /// believedreport.
+    /// </summary>
     public virtual bool IsOverAsReported(Record record, long wallMs) => IsOver(record, wallMs);
 
     /// <summary>
-    /// Who is told that a value has expired waits for a tombstone (toldexpired): the next owner's clock may say otherwise.
+    /// Gets a value indicating whether a tombstone must be chosen before a value is reported as expired. Otherwise, the value
+    /// could reappear under a later owner whose clock is behind. Mutant: toldexpired.
     /// </summary>
     public virtual bool WritesExpiry => true;
 
-    /// <summary>A write on a value that has expired finds none (foundexpired).</summary>
+    /// <summary>
+    /// Returns the record against which a write to an expired key is evaluated, which has no value. Mutant: foundexpired.
+    /// </summary>
     public virtual Record Over(Record record) => record.Over;
 
     /// <summary>
-    /// What a Read tells; null where only the owner can tell: a reader whose clock says that the value has expired does not say
-    /// so itself (readerexpires), nor does it tell the value (lateread).
+    /// Returns the record that a quorum read may return, or null if the get must be redirected to the owner. If the value has
+    /// expired by the local clock, a non-owner must report neither the value nor its absence. Mutants: readerexpires, lateread.
     /// </summary>
     public virtual Record? ReadTells(Record newest, long wallMs) => IsOver(newest, wallMs) ? null : newest;
 
-    /// <summary>What a retry's "no" was told is not known any more once the value has expired since (expiredno).</summary>
+    /// <summary>
+    /// Returns true if the value has not changed since the given request. After an expiration, the value that a failed condition
+    /// was evaluated against is no longer known. Mutant: expiredno.
+    /// </summary>
     public virtual bool IsAsLeftBy(Record record, in Writer writer) => record.IsAsLeftBy(writer);
 
-    // ---- Watching (section 12) ----
+    // ---- Watches ----
 
     /// <summary>
-    /// A write that some member has accepted is settled when it, or a newer one, was read (nosettle): before that it may yet be
-    /// chosen.
+    /// Returns true if a logged write is settled, which means that its version or a newer one has been read. Until then, the
+    /// write may still be chosen and the key must be polled. Mutant: nosettle.
     /// </summary>
     public virtual bool IsSettled(EntryVersion chosen, EntryVersion accepted) => chosen >= accepted;
 
     /// <summary>
-    /// Watchers miss nothing while a quorum of members is followed without a hole (silentgap): what is chosen is in one of
-    /// their logs.
+    /// Returns true if a watch can continue without a gap event. No change is missed while the complete logs of a quorum are
+    /// tailed, because every chosen write appears in at least one of them. Mutant: silentgap.
     /// </summary>
     public virtual bool MayGoOn(Votes votes, uint followed) => IsQuorum(votes, followed);
 
     /// <summary>
-    /// Decides whether a member still counts towards the watch quorum after a hole in its log, that is, after entries were lost
-    /// before the hub read them. Unless the hole is harmless, the member does not count until the watchers have received a gap
-    /// and read their keys again. The logs of the other members cannot make up for the hole, because each of those members may
-    /// accept the same write later, during a hole of its own. The mutant "coveredhole" disables this rule.
+    /// Returns true if a member still counts towards the watch quorum after entries of its change log were lost. Unless the loss
+    /// is harmless, the member does not count until the watchers have received a gap event and read their keys again. The other
+    /// members' logs cannot compensate, because each of those members may accept the same write later, while it is losing entries
+    /// itself. Mutant: coveredhole.
     /// </summary>
     /// <param name="isHarmless">True if all lost entries are older than the start of every watcher.</param>
     /// <param name="votes">The votes of the members.</param>
-    /// <param name="counting">The members that counted before this hole. Bit i is member i.</param>
+    /// <param name="counting">The members that counted before the loss, as a bit mask in which bit i represents member i.</param>
     public virtual bool CountsAfterHole(bool isHarmless, Votes votes, uint counting) => isHarmless;
 
     /// <summary>
-    /// Returns the version up to which the hub ignores new log entries of a key. A version that the hub stopped polling for
-    /// without seeing it chosen is not ignored, because that write can still be chosen at any later time. The mutant
-    /// "latefirstwrite" disables this rule.
+    /// Returns the version up to which the watch hub ignores new log entries of a key. A version that the hub stopped polling for
+    /// without seeing it chosen is not ignored, because that write can still be chosen at any later time. Mutant: latefirstwrite.
     /// </summary>
     public virtual EntryVersion ReportedUpTo(EntryVersion chosen, EntryVersion abandoned) => chosen;
 
-    /// <summary>A place in a log means nothing in the next one (oldlineage), which begins with each start.</summary>
+    /// <summary>
+    /// Returns true if a log position refers to the current change log. A member starts a new log at every restart, which
+    /// invalidates all earlier positions. Mutant: oldlineage.
+    /// </summary>
     public virtual bool IsSameLog(ulong theirs, ulong own) => theirs == own;
 
-    /// <summary>A token names what is settled, not what was heard of (earlytoken): the rest was told to nobody.</summary>
+    /// <summary>
+    /// Returns the log position to include in a resume token. The position covers only settled entries, because later entries
+    /// have not been reported to watchers yet. Mutant: earlytoken.
+    /// </summary>
     public virtual long Known(ChangeFeed feed) => feed.Settled;
 
-    /// <summary>Who begins to follow hears what was accepted lately, too (lookback): it may be chosen later.</summary>
+    /// <summary>
+    /// Gets the number of past log entries that a node reads when it starts tailing a change log. Recently accepted writes may
+    /// still be chosen later. Mutant: lookback.
+    /// </summary>
     public virtual int LookBack => ChangeLog.LookBack;
 
-    /// <summary>Watchers are told what was read, not the version that some member has accepted (toldinflight).</summary>
+    /// <summary>
+    /// Returns the state that is reported to watchers. This is the result of a linearizable read, because a version that one
+    /// member has accepted may never be chosen. Mutant: toldinflight.
+    /// </summary>
     public virtual OperationResult WatchTells(in OperationResult read, EntryVersion accepted) => read;
 
     /// <summary>
-    /// Who begins reads all keys after the node's answer, also where he has read them before (listfirst): nobody tells what has
-    /// changed in between.
+    /// Returns true if a new watcher must list its keys after the node's first response, even if it has listed them before.
+    /// Changes between an earlier listing and that response would be missed. Mutant: listfirst.
     /// </summary>
     public virtual bool ListsAfterBeginning(bool hasListed) => true;
 }

@@ -1,25 +1,27 @@
-// ConfigurationDriver.cs - carries out what an operator wants of the members (protocol.md section 9). Every node has one; the
-// one whose node is preferred works, and whoever is preferred next goes on from the record where that one stopped.
+// Carries out the membership change that an operator has requested (see reconfiguration in docs/protocol.md). Every node has a
+// reconfigurator, but only the one on the preferred member makes changes. If that member fails, the next preferred member
+// continues from the stored configuration record.
 //
-// A STEP     read the record, plan, and replace it by compare-and-set on its version: two drivers at one time harm nobody. It is
-//            decided under a ballot of the epoch that it follows: then a quorum of that epoch has adopted it, and nothing can be
-//            chosen any more in the ones before.
-// INPUTS     what the own node has adopted, who votes, answers to its requests, pages. OnTick begins things.
-// OUTPUTS    Requests, for the own gateway; Questions, for members' replicas; News, for the own node and all members.
-// WATCH      only what is chosen is ever told as news: an answer to a get, or to a compare-and-set that was done.
+// Each step reads the record, plans the next configuration, and replaces the record with a compare-and-set on its version, so
+// that two concurrent reconfigurators are safe. The write uses a ballot of the epoch that the step follows. Its success proves
+// that a quorum has installed that epoch, so nothing can be chosen in an earlier epoch any more.
+//
+// Only chosen records are published, that is, the result of a get or of a successful compare-and-set.
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol;
 
-/// <summary>Changes the members of a cluster, a step at a time.</summary>
-/// <param name="self">The own place.</param>
-/// <param name="record">What the own node has adopted.</param>
-/// <param name="rules">For tests; the protocol's where null.</param>
+/// <summary>Changes the cluster's membership and votes, one step at a time.</summary>
+/// <param name="self">The member slot of the local node.</param>
+/// <param name="record">The configuration record that the local node has installed.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, Rules? rules = null)
 {
     private const int RequestTimeoutMs = 2000;
-    private const int LookEveryMs = 10_000; // where nothing is known to be under way
-    private const int OthersLookEveryMs = 2_000; // while somebody else works: the end may have been told to others only
+    // The polling interval when no membership change is known to be in progress.
+    private const int LookEveryMs = 10_000;
+    // The polling interval while another node carries out a change, because this node may miss the completion notification.
+    private const int OthersLookEveryMs = 2_000;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private ConfigurationRecord _record = record;
@@ -29,24 +31,28 @@ internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, 
     private long _lookedMs = long.MinValue / 2;
     private bool _isAsking;
 
-    /// <summary>For the own gateway.</summary>
+    /// <summary>Gets the requests that the hosting actor must submit to the local gateway.</summary>
     public List<PendingRequest> Requests { get; } = [];
 
-    /// <summary>Pages that are wanted of members' replicas.</summary>
+    /// <summary>Gets the scan requests that the hosting actor must send to the members' replicas.</summary>
     public IReadOnlyList<(int Member, ScanQuestion Question)> Questions => _sweep?.Questions ?? [];
 
-    /// <summary>What the cluster has decided, and the own node has not adopted yet.</summary>
+    /// <summary>
+    /// Gets the newest committed configuration record that the local node has not installed yet, or null if there is none.
+    /// </summary>
     public ConfigurationRecord? News { get; private set; }
 
-    /// <summary>The sweep under way, for people.</summary>
+    /// <summary>Gets the re-replication in progress, for status reporting, or null if none is running.</summary>
     public Sweep? Sweep => _sweep;
 
-    /// <summary>How long it waits before it looks again, milliseconds.</summary>
+    /// <summary>
+    /// Gets the interval between reads of the configuration record during a membership change, in milliseconds.
+    /// </summary>
     public int PauseMs { get; init; } = 50;
 
     private bool IsMine => _record.Configuration.Preferred(0, _whole) == self;
 
-    /// <summary>The own node has adopted a record.</summary>
+    /// <summary>Handles the installation of a configuration record on the local node.</summary>
     public void OnAdopted(ConfigurationRecord adopted)
     {
         if (!adopted.IsNewerThan(_record))
@@ -59,9 +65,11 @@ internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, 
             News = null;
     }
 
-    /// <summary>Time passes.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
-    /// <param name="whole">Members that answer and vote, the own one included. Bit i is member i.</param>
+    /// <summary>Polls the configuration record when a poll is due, and advances a running re-replication.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="whole">
+    /// A bit mask of the reachable voting members, including the local node. Bit i represents member i.
+    /// </param>
     public void OnTick(long nowMs, uint whole)
     {
         (_nowMs, _whole) = (nowMs, whole);
@@ -81,7 +89,7 @@ internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, 
             Look();
     }
 
-    /// <summary>A page of a sweep came.</summary>
+    /// <summary>Passes a scan page to the running re-replication.</summary>
     public void OnPage(ScanAnswer page)
     {
         if (_sweep is null)
@@ -90,9 +98,16 @@ internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, 
         Take(_sweep);
     }
 
-    /// <summary>An operator wants something. Whoever drives does it.</summary>
-    /// <param name="change">What is to be decided next, from what was decided last; null where that can't be.</param>
-    /// <param name="told">Whether it was decided; false where nothing was changed, null where nobody can know.</param>
+    /// <summary>
+    /// Commits an operator's membership command to the configuration record. The preferred member then carries out the change.
+    /// </summary>
+    /// <param name="change">
+    /// A function that computes the next record from the latest committed record, or returns null to reject the command.
+    /// </param>
+    /// <param name="told">
+    /// A callback that receives true if the change was committed, false if nothing was changed, or null if the outcome is
+    /// unknown.
+    /// </param>
     public void Order(Func<ConfigurationRecord, ConfigurationRecord?> change, Action<bool?> told) =>
         Read(
             (newest, version) =>
@@ -117,7 +132,8 @@ internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, 
         );
     }
 
-    // What is chosen and not adopted here goes first: steps are decided in the epoch that they follow.
+    // A newer committed record must be installed locally before the next step is planned, because each step is committed in the
+    // epoch that it follows.
     private bool Tells(ConfigurationRecord newest)
     {
         if (!newest.IsNewerThan(_record))
@@ -150,8 +166,8 @@ internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, 
         sweep.Gets.Clear();
     }
 
-    // Before the first change nothing is kept: then the settings are the record. Who was forced to go on without a quorum's
-    // memory has begun an epoch that nobody decided (section 7): what it had adopted counts.
+    // The installed record is used if it is newer than the stored record or if none is stored. No record is stored before the
+    // first membership change, and a forced recovery starts an epoch that was never committed.
     private void Read(Action<ConfigurationRecord?, EntryVersion> told) => Ask(Operation.Get, default, result =>
         {
             if (result.Kind != ResultKind.Done)
@@ -165,7 +181,8 @@ internal sealed class ConfigurationDriver(int self, ConfigurationRecord record, 
 
     private void Decide(ConfigurationRecord before, EntryVersion version, ConfigurationRecord next, Action<bool?> told)
     {
-        // Not in an earlier one: a quorum that has adopted none since could go on in it.
+        // The write must not use a ballot of an earlier epoch, because a quorum that has not installed the current epoch could
+        // then keep choosing values in the earlier epoch.
         var least = new EntryVersion(new Ballot(before.Configuration.Epoch, 0, 0, 0), 0);
         Ask(Operation.CompareAndSet(version, ConfigurationCodec.Encode(next)), least, result =>
         {

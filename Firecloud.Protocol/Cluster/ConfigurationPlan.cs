@@ -1,22 +1,28 @@
-// ConfigurationPlan.cs - the way from the members and votes that there are to those that an operator wants (protocol.md
-// section 9), one epoch at a time: whatever happens between two steps, the next one is planned from what is there then.
+// Plans the transition from the current members and votes to the operator's target configuration, one epoch at a time (see
+// reconfiguration in docs/protocol.md). Each step is planned from the current state, so the plan tolerates any failure between
+// two steps.
 //
-// A step changes one vote of one member, or who has one place: so each configuration meets the one before it. What does not meet
-// earlier ones waits for a sweep.
+// A step changes one vote of one member, or the occupant of one member slot, so that the quorums of consecutive configurations
+// intersect. A step whose quorums would not intersect those of earlier unsettled configurations must wait until all keys are
+// re-replicated.
 namespace Firecloud.Protocol;
 
-/// <summary>What is to be done next.</summary>
-/// <param name="Record">The record to be decided; null where there is something to wait for, or nothing to do.</param>
-/// <param name="MustSweep">What was chosen in earlier epochs has to be settled first.</param>
+/// <summary>The next action of a membership change.</summary>
+/// <param name="Record">The configuration record to commit, or null if the change must wait or there is nothing to do.</param>
+/// <param name="MustSweep">
+/// True if the values chosen in earlier epochs must first be re-replicated to a quorum of the current epoch.
+/// </param>
 internal readonly record struct PlannedStep(ConfigurationRecord? Record, bool MustSweep);
 
-/// <summary>Plans steps. Pure.</summary>
+/// <summary>Plans the steps of a membership change. The methods have no side effects.</summary>
 internal static class ConfigurationPlan
 {
-    /// <summary>The next step.</summary>
-    /// <param name="record">What was decided last.</param>
-    /// <param name="whole">Members that answer and have their memory. Bit i is member i.</param>
-    /// <param name="rules">For tests; the protocol's where null.</param>
+    /// <summary>Returns the next step towards the target configuration of <paramref name="record"/>.</summary>
+    /// <param name="record">The latest committed configuration record.</param>
+    /// <param name="whole">
+    /// A bit mask of the members that are reachable and have a complete store. Bit i represents member i.
+    /// </param>
+    /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
     public static PlannedStep Next(ConfigurationRecord record, uint whole, Rules? rules = null)
     {
         if (record.Goal is not { } goal)
@@ -28,7 +34,8 @@ internal static class ConfigurationPlan
             return new PlannedStep(comes.Record, MustSweep: false);
         for (var i = 0; i < places; i++)
         {
-            // Who comes new gets votes when it has its memory; until then the others keep theirs.
+            // A new member receives votes only after it has recovered the cluster's state. Until then, the other members keep
+            // their votes.
             if (there.Votes[i] < wanted.Votes[i] && (whole >> i & 1) == 0)
                 return default;
         }
@@ -46,8 +53,8 @@ internal static class ConfigurationPlan
         return new PlannedStep(isThere ? record with { Goal = null, Revision = record.Revision + 1 } : null, MustSweep: false);
     }
 
-    // Who comes to a free place has no votes; who replaces a member has its votes, and none counts before it has taken over the
-    // memory of the others: so these have to be a quorum.
+    // A member that joins a vacant slot starts without votes. A replacement inherits the votes of its slot but cannot use them
+    // until it has recovered, so the remaining members must form a quorum without that slot.
     private static (ConfigurationRecord? Record, bool)? Come(
         ConfigurationRecord record,
         in Places there,
@@ -67,7 +74,8 @@ internal static class ConfigurationPlan
         return null;
     }
 
-    // Of several steps the one after which most sets of members can serve: so the master's half does in between, too.
+    // Among the possible vote changes, this method picks the one that leaves the most quorums of reachable members. The master's
+    // half of the cluster can therefore also serve in the intermediate configurations.
     private static ConfigurationRecord? ChangeVote(
         ConfigurationRecord record,
         in Places there,

@@ -1,45 +1,52 @@
-// Formation.cs - from four empty nodes to a cluster, and never twice (protocol.md section 7, last paragraph).
+// Bootstraps a cluster from empty nodes exactly once, and detects stale stores (see bootstrap and stale-store detection in
+// docs/protocol.md).
 //
-// A brand-new cluster starts only when all configured members are there and empty. One member decides that, so that there is
-// one decision: the founder, member 0. It notes the memory of every member in the founding list: a number that is drawn when a
-// memory begins empty, and kept with it. A member whose memory is on that list may vote, once its store has kept the cluster;
-// any other has lost the memory that its predecessor voted with, and stays out. Who had a memory once and lost it founds nothing,
-// and nothing is founded with it: that all members have lost theirs looks like a new cluster, and is the loss of everything. It
-// takes an operator's word.
+// A new cluster starts only when all configured members are reachable and empty. Member 0, the bootstrap node, makes that
+// decision alone and records the store ID of every member. A store ID is a random number that is generated when a store is
+// created. A member whose store ID is in this initial list may vote once its store has synced the cluster identity. Any other
+// member has lost the state that it voted with and must recover first. A member that has lost a store blocks the automatic
+// bootstrap, because the loss of all stores would otherwise look like a new cluster. An operator must then run the bootstrap
+// command.
 //
-// A memory that is of a cluster already votes when members that make a quorum with it have answered, and none has heard of a
-// newer batch of this very memory than is in it, nor of a later life of the member: else it is a copy from the past, which has
-// forgotten promises. What turns out so while it votes is used by two processes at one time: then all of them stop.
+// A store that already belongs to a cluster may vote when the members that form a quorum with it have responded, and none of them
+// knows a newer batch of this store or a later incarnation of this member. Otherwise the store is a stale copy that has lost
+// promises. If such evidence arrives while the member is voting, two processes are using the same store identity, and both stop
+// voting.
 //
-// INPUTS   greetings and their answers, and what became of the store. Each may come late, twice or never.
-// OUTPUTS  State, ClusterId, Founders, and a sentence on what is missing. NOT HERE sockets, clocks, randomness, Akka.
+// The inputs are heartbeats, heartbeat responses and store events, which may be delayed, duplicated or lost. The class performs
+// no I/O and uses no clock or random source.
 namespace Firecloud.Protocol;
 
-/// <summary>Where a node stands.</summary>
+/// <summary>The state of a node with respect to cluster membership and voting.</summary>
 internal enum NodeState
 {
-    /// <summary>Empty, and no cluster is known.</summary>
+    /// <summary>The store is empty, and the node does not know a cluster yet.</summary>
     Waiting,
 
-    /// <summary>Its memory is whole. It asks the others whether it is the newest.</summary>
+    /// <summary>
+    /// The store is complete, and the node is checking with the other members that the store is not a stale copy.
+    /// </summary>
     Asking,
 
     /// <summary>
-    /// A founding member that has not kept the cluster yet: once its store has synced that, its memory is whole.
+    /// The node is an initial member and is waiting for its store to sync the cluster identity, after which the store is
+    /// complete.
     /// </summary>
     Joining,
 
-    /// <summary>Part of the cluster, voting.</summary>
+    /// <summary>The node is a voting member of the cluster.</summary>
     Voting,
 
-    /// <summary>The cluster knows an earlier life of this node: it has lost its memory and must not vote.</summary>
+    /// <summary>
+    /// The node has lost the state of an earlier incarnation and must not vote until it has recovered from the other members.
+    /// </summary>
     LostMemory,
 
-    /// <summary>The store failed; what it held is not certain, so the node does not vote until it is started again.</summary>
+    /// <summary>The store has failed. Its contents are uncertain, so the node does not vote until it is restarted.</summary>
     StoreFailed,
 }
 
-/// <summary>How one node finds or founds its cluster.</summary>
+/// <summary>The state machine with which a node joins or bootstraps its cluster and verifies that its store is current.</summary>
 internal sealed class Formation
 {
     private const int Founder = 0;
@@ -65,17 +72,21 @@ internal sealed class Formation
     private uint _full;
     private string? _progress;
     private string? _failure;
-    private string? _whyOutdated; // if this memory is one of the cluster at all
+    private string? _whyOutdated; // This reason applies only if the store turns out to belong to the cluster.
     private bool _isShared;
 
-    /// <param name="self">The node's member index.</param>
-    /// <param name="memory">What its store holds.</param>
-    /// <param name="whyEmpty">Why the store began empty, for people: a clause that follows "this node".</param>
-    /// <param name="fingerprint">Hash of members, votes and shards.</param>
-    /// <param name="votes">By member.</param>
-    /// <param name="newClusterId">A random number, used if this node founds the cluster; not 0.</param>
-    /// <param name="syncedBatch">Says how far this memory is synced: the number of the newest batch that is.</param>
-    /// <param name="lives">Says which lives it knows: <see cref="IRecordStore.Lives"/>.</param>
+    /// <param name="self">The member index of the local node.</param>
+    /// <param name="memory">The identity of the local store.</param>
+    /// <param name="whyEmpty">
+    /// A human-readable reason why the store started empty, as a clause that can follow "this node".
+    /// </param>
+    /// <param name="fingerprint">The hash of the configured members, votes and shard count.</param>
+    /// <param name="votes">The votes of each member.</param>
+    /// <param name="newClusterId">
+    /// A random non-zero number that becomes the cluster ID if this node bootstraps the cluster.
+    /// </param>
+    /// <param name="syncedBatch">A function that returns the number of the newest batch that the local store has synced.</param>
+    /// <param name="lives">A function that returns the local crash vector. See <see cref="IRecordStore.Lives"/>.</param>
     public Formation(
         int self,
         StoreIdentity memory,
@@ -103,9 +114,9 @@ internal sealed class Formation
         }
     }
 
-    /// <summary>What was known in the epoch before stays known.</summary>
-    /// <param name="before">Of the same node.</param>
-    /// <param name="same">Places with the same member as there. Bit i is member i.</param>
+    /// <summary>Carries over the store watermarks and the verification state from the previous epoch.</summary>
+    /// <param name="before">The local node's bootstrap state in the previous epoch.</param>
+    /// <param name="same">A bit mask of the member slots whose occupant has not changed. Bit i represents member i.</param>
     public void GoOnFrom(Formation before, uint same)
     {
         for (var i = 0; i < Math.Min(_members, before._members); i++)
@@ -120,16 +131,19 @@ internal sealed class Formation
         if (before.State == NodeState.StoreFailed)
             OnStoreFailed(before._failure!);
         else if (before.State == NodeState.Voting && State == NodeState.Asking)
-            State = NodeState.Voting; // they have said that this memory is the newest
+            State = NodeState.Voting; // The other members have already confirmed that this store is current.
     }
 
-    /// <summary>The members of a cluster that answers and does not know this node; null where none does.</summary>
+    /// <summary>
+    /// Gets or sets the member list of a responding cluster that does not include this node, or null if no such cluster has
+    /// responded.
+    /// </summary>
     public string? Uninvited { get; set; }
 
-    /// <summary>The cluster has other members than it began with.</summary>
+    /// <summary>Gets a value indicating whether the cluster's membership has changed since the bootstrap.</summary>
     public bool HasChanged { get; init; }
 
-    /// <summary>The memory that all this is said of.</summary>
+    /// <summary>Gets the ID of the local store.</summary>
     public ulong Memory => _memory;
 
     public NodeState State { get; private set; } = NodeState.Waiting;
@@ -138,28 +152,33 @@ internal sealed class Formation
 
     public IReadOnlyList<ulong> Founders { get; private set; } = [];
 
-    /// <summary>By member: how far its memory went, as far as this node has heard.</summary>
+    /// <summary>Gets the highest synced batch number that this node knows for each member's store, indexed by member.</summary>
     public IReadOnlyList<MemoryMark> Marks => _marks;
 
     /// <summary>
-    /// Why this memory is a copy from the past, for people; null where nothing says so. It must not be used any more.
+    /// Gets the human-readable reason why the local store is a stale copy, or null if there is no such evidence. A stale store
+    /// must not be used.
     /// </summary>
     public string? Outdated { get; private set; }
 
-    /// <summary>Members that said last that they vote, self included. Bit i is member i.</summary>
+    /// <summary>
+    /// Gets a bit mask of the members that last reported that they vote, including the local node. Bit i represents member i.
+    /// </summary>
     public uint Voting => State == NodeState.Voting ? _voting | 1u << _self : _voting & ~(1u << _self);
 
-    /// <summary>Members with other members, votes or shards in their settings, or of another cluster.</summary>
+    /// <summary>
+    /// Gets a bit mask of the members that belong to another cluster or are configured with different members, votes or shards.
+    /// </summary>
     public uint Misfits => _misfits;
 
-    /// <summary>Members whose disk has no room for new values, as they said last; self included.</summary>
+    /// <summary>Gets a bit mask of the members that last reported a full disk, including the local node.</summary>
     public uint Full => _full;
 
-    /// <summary>Whether the own disk has no room for new values.</summary>
+    /// <summary>Records whether the local disk is too full to accept new values.</summary>
     public void SetFull(bool full) => _full = full ? _full | 1u << _self : _full & ~(1u << _self);
 
-    /// <summary>The replica's recovery goes on, or is done.</summary>
-    /// <param name="progress">For people; null when it is done.</param>
+    /// <summary>Records the progress or the completion of the replica's recovery.</summary>
+    /// <param name="progress">A human-readable description of the progress, or null if the recovery is complete.</param>
     public void OnRecovered(string? progress)
     {
         _progress = progress;
@@ -167,7 +186,7 @@ internal sealed class Formation
             State = NodeState.Voting;
     }
 
-    /// <summary>The store has synced the cluster that this node is a founding member of.</summary>
+    /// <summary>Handles the notification that the store of this initial member has synced the cluster identity.</summary>
     public void OnKept()
     {
         if (State != NodeState.Joining)
@@ -176,22 +195,25 @@ internal sealed class Formation
         TryVote();
     }
 
-    /// <summary>The store failed.</summary>
-    /// <param name="reason">What happened, for people.</param>
+    /// <summary>Stops the node from voting because its store has failed.</summary>
+    /// <param name="reason">A human-readable description of the failure.</param>
     public void OnStoreFailed(string reason) => (State, _failure) = (NodeState.StoreFailed, reason);
 
-    /// <summary>The operator's word that the members that are missing hold no older cluster: founds one without them.</summary>
-    /// <returns>Null when done, else why not.</returns>
+    /// <summary>
+    /// Bootstraps a cluster without waiting for the missing members. The operator thereby asserts that those members hold no data
+    /// of an earlier cluster.
+    /// </summary>
+    /// <returns>Null on success, otherwise an error message.</returns>
     public string? TryBootstrap()
     {
         if (State != NodeState.Waiting)
-            return "This node belongs to a cluster already; nothing was done.";
+            return "This node already belongs to a cluster. Nothing was changed.";
         _memories[_self] = _memory;
         Join(_newClusterId, [.. _memories]);
         return null;
     }
 
-    /// <summary>What to say to another member.</summary>
+    /// <summary>Creates the heartbeat to send to the other members.</summary>
     public Hello Greet()
     {
         _marks[_self] = new MemoryMark(_memory, _isShared ? MemoryMark.Shared : Synced);
@@ -221,8 +243,8 @@ internal sealed class Formation
         };
     }
 
-    /// <summary>A member has answered.</summary>
-    /// <param name="welcome">What it said.</param>
+    /// <summary>Processes a member's heartbeat response.</summary>
+    /// <param name="welcome">The heartbeat response.</param>
     public void OnWelcome(Welcome welcome)
     {
         if (welcome.HelloMemory != _memory || welcome.From == _self)
@@ -251,22 +273,25 @@ internal sealed class Formation
             TryFound();
     }
 
-    /// <summary>What keeps this node from voting, or is wrong with others, for people; null where nothing does.</summary>
-    /// <param name="name">Names a member.</param>
+    /// <summary>
+    /// Returns a human-readable reason why this node does not vote or why other members are misconfigured, or null if there is no
+    /// problem.
+    /// </summary>
+    /// <param name="name">A function that returns the display name of a member index.</param>
     public string? WhyNotVoting(Func<int, string> name) =>
         State switch
         {
-            NodeState.StoreFailed => $"This node does not vote any more: {_failure} It passes requests on to the others. "
-                + "Look after what it says, then start it again.",
-            NodeState.LostMemory => $"This node has lost its memory (it {_whyEmpty}), so it does not vote yet. "
-                + "It passes requests on to the others. "
+            NodeState.StoreFailed => $"This node has stopped voting: {_failure} It forwards requests to the other members. "
+            + "Fix the reported problem, then restart the node.",
+            NodeState.LostMemory => $"This node has lost its state (it {_whyEmpty}), so it does not vote until it has recovered. "
+            + "It forwards requests to the other members. "
                 + _progress,
-            NodeState.Joining => "The store keeps what the founding decided.",
+            NodeState.Joining => "The store is saving the identity of the newly bootstrapped cluster.",
             NodeState.Asking => WhyMisfits(name) ?? WhyAsking(name),
             _ => WhyMisfits(name) ?? (State == NodeState.Voting ? null : WhyWaiting(name)),
         };
 
-    // Those with a member.
+    // The indexes of the member slots that are not vacant.
     private IEnumerable<int> Places => Enumerable.Range(0, _members).Where(i => (_votes.AllMembers >> i & 1) != 0);
 
     private string? WhyMisfits(Func<int, string> name)
@@ -274,73 +299,74 @@ internal sealed class Formation
         var misfits = Places.Where(i => (_misfits >> i & 1) != 0).Select(name).ToList();
         return misfits.Count == 0
             ? null
-            : $"{string.Join(", ", misfits)} started with other members, votes or shards, or in another cluster; make the settings equal"
-                + (ClusterId == 0 ? "." : $", or look whose folder it uses: this one is of cluster {ClusterId:x}.");
+            : $"{string.Join(", ", misfits)} started with different members, votes or shards, or in a different cluster. Use the same settings on every node"
+                + (ClusterId == 0 ? "." : $", or check each node's data directory. This node belongs to cluster {ClusterId:x}.");
     }
 
     private string WhyAsking(Func<int, string> name) =>
-        $"This node votes when members with {_votes.Quorum} votes, its own included, have said that its memory is the newest they know; "
-        + $"silent: {string.Join(", ", Places.Where(i => i != _self && (_answered >> i & 1) == 0).Select(name))}.";
+        $"This node will vote when members with {_votes.Quorum} votes, including its own, have confirmed that its store is current. "
+        + $"No response from: {string.Join(", ", Places.Where(i => i != _self && (_answered >> i & 1) == 0).Select(name))}.";
 
     private string WhyLost(Func<int, string> name)
     {
         var lost = Places.Where(i => i != _self && (_lost >> i & 1) != 0).Select(name).ToList();
         if (_replacesLost)
             lost.Insert(0, $"this node (it {_whyEmpty})");
-        return $"No new cluster starts by itself, for data was here: {string.Join(", ", lost)} lost the memory of an earlier one. "
-            + "Start the members that still have theirs: the others recover from them. Or give up all data and begin with an empty cluster: firecloud bootstrap.";
+        return $"A new cluster will not start automatically, because {string.Join(", ", lost)} lost the data of an earlier cluster. "
+            + "Start the members that still have their data, so that the others can recover from them. To discard all data and start an empty cluster, run 'firecloud bootstrap'.";
     }
 
     private string WhyWaiting(Func<int, string> name)
     {
         if (Uninvited is not null)
         {
-            return $"This node is no member of the cluster that answers, {Uninvited}; it waits until it is one: firecloud member add, replace, or address. "
-                + "Its place there has to be that of firecloud.node.";
+            return $"This node is not a member of the responding cluster ({Uninvited}). It waits until it is added with 'firecloud member add', 'replace' or 'address'. "
+                + "Its member slot in that cluster must match the setting firecloud.node.";
         }
         if (_replacesLost || _lost != 0)
             return WhyLost(name);
         var missing = Places.Where(i => i != _self && !_empty[i]).Select(name).ToList();
         return missing.Count > 0
-            ? $"A new cluster starts when all members are there; waiting for {string.Join(", ", missing)}."
-            : $"Waiting for {name(Founder)}, which founds the cluster.";
+            ? $"A new cluster starts when all members are reachable. Waiting for {string.Join(", ", missing)}."
+            : $"Waiting for {name(Founder)} to bootstrap the cluster.";
     }
 
-    // Before it votes, a copy from the past harms nobody: it is set aside, and the member recovers. That others know more than a
-    // member that votes comes from no start: somebody else works as this member. Neither copy has all that was promised, so this
-    // one stops, and has the other told.
+    // A stale store that is detected before the node votes is harmless, because it is moved aside and the member recovers. If the
+    // node is already voting, no restart can explain the evidence, so another process must be running as this member. Neither
+    // copy holds all promises, so this node stops voting and uses its heartbeats to stop the other process too.
     private void CheckAge(Welcome welcome)
     {
         if (State is NodeState.LostMemory or NodeState.StoreFailed || WhyOutdated(welcome) is not { } why)
             return;
         if (State != NodeState.Voting)
         {
-            _whyOutdated ??= $"It is a copy from the past: {why}";
+            _whyOutdated ??= $"The store is a stale copy: {why}";
             if (State != NodeState.Waiting)
                 (State, Outdated) = (NodeState.LostMemory, _whyOutdated);
             return;
         }
         _isShared = true;
         OnStoreFailed(
-            "another process works as this member, at the same address, or this machine was set back while it ran. "
-                + $"Of its memory: {why} Let one machine only have this address; started again there, the node recovers from the others."
+            "another process is running as this member at the same address, or this machine was rolled back while it was running. "
+                + $"The store is stale: {why} Make sure that only one machine has this address, then restart the node there. It will recover from the other members."
         );
     }
 
-    // What is written before the others were asked, such as a later epoch, must not hide how old the memory was.
+    // Until the node votes, it reports the batch number from startup, so that later writes such as a new epoch cannot hide that
+    // the store is stale.
     private ulong Synced => State == NodeState.Voting ? _syncedBatch() : _batchAtStart;
 
-    // Batches are told after their sync and never taken back, so a memory that has fewer than any member has heard of is not what
-    // it was.
+    // A batch number is reported only after its sync, and a synced batch is never rolled back. A store with a lower number than
+    // another member has seen is therefore stale.
     private string? WhyOutdated(Welcome welcome)
     {
         var (synced, life) = (Synced, _lives()[_self]);
         if (welcome.Life > life)
-            return $"this member has recovered without it since (it is of life {life}, and member {welcome.From} knows life {welcome.Life}).";
+            return $"this member has recovered since the store was last used (the store has incarnation {life}, but member {welcome.From} knows incarnation {welcome.Life}).";
         if (welcome.NewestBatch == MemoryMark.Shared)
-            return $"member {welcome.From} has heard that two processes used it at one time.";
+            return $"member {welcome.From} reports that two processes used the store concurrently.";
         return welcome.NewestBatch > synced
-            ? $"it ends with batch {synced}, and member {welcome.From} has heard of batch {welcome.NewestBatch}."
+            ? $"its last batch is {synced}, but member {welcome.From} has seen batch {welcome.NewestBatch}."
             : null;
     }
 
@@ -350,7 +376,8 @@ internal sealed class Formation
             State = NodeState.Voting;
     }
 
-    // A member's own word replaces what is known of an earlier memory of it; what others have heard only adds to it.
+    // Only a member's own heartbeat can replace its known store ID. A watermark relayed by another member can only fill an empty
+    // entry or raise the batch number.
     private void Note(Hello hello)
     {
         for (var i = 0; i < Math.Min(hello.Marks.Count, _members); i++)
@@ -381,7 +408,8 @@ internal sealed class Formation
         ClusterId = clusterId;
         Founders = founders;
         var isFounder = _self < founders.Count && founders[_self] == _memory;
-        // A copy from before the founding is empty, and on the list: it has forgotten everything.
+        // A copy of the store from before the bootstrap has an ID in the initial list, but it is empty and has lost all later
+        // state.
         if (isFounder)
             Outdated = _whyOutdated;
         State = isFounder && Outdated is null ? NodeState.Joining : NodeState.LostMemory;

@@ -1,58 +1,69 @@
-// LinkView.cs - whom a node or a client reaches: from what the transport says of datagrams, and from who answers.
+// Tracks which members a node or client can reach. It combines the transport's link events with the members' heartbeat responses.
 //
-// INPUTS   SetPassing and SetSuspected, as the transport says; Asked and Answered, for the greetings of whoever drives this.
-// OUTPUTS  Reachable and Suspected; TakeDeaf, whose sessions are to begin anew. NOT HERE sockets, clocks, Akka. Node/LinksActor
-//          and the client's actor drive it.
+// The class performs no I/O and reads no clock. The membership actor and the client's actor supply its inputs.
 namespace Firecloud.Protocol;
 
-/// <summary>The links to the members of a cluster, as one node or client sees them. All masks have bit i for member i.</summary>
-/// <param name="members">How many there are.</param>
-/// <param name="self">The own number; -1 for a client.</param>
-/// <param name="patienceMs">Milliseconds without an answer after which a member is deaf though datagrams pass.</param>
+/// <summary>
+/// The reachability of the cluster's members as seen by one node or client. In every bit mask, bit i represents member i.
+/// </summary>
+/// <param name="members">The number of member slots.</param>
+/// <param name="self">The member index of the local node, or -1 for a client.</param>
+/// <param name="patienceMs">
+/// The time without a response, in milliseconds, after which a member counts as unresponsive even though its link is up.
+/// </param>
 internal sealed class LinkView(int members, int self, int patienceMs)
 {
     private const long Nothing = long.MaxValue;
 
-    private readonly long[] _owesSinceMs = [.. Enumerable.Repeat(Nothing, members)]; // the first question without an answer
+    // For each member, the send time of the oldest request that has no response yet.
+    private readonly long[] _owesSinceMs = [.. Enumerable.Repeat(Nothing, members)];
     private readonly uint _self = self < 0 ? 0 : 1u << self;
-    private uint _passing; // datagrams pass to them
-    private uint _cut; // they don't; of those in neither nothing has been heard yet
+    private uint _passing; // The members whose link is up.
+    private uint _cut; // The members whose link is down. A member in neither mask has no known link state yet.
     private uint _answering;
     private uint _suspected;
 
-    /// <summary>Members that answer, the own node included.</summary>
+    /// <summary>Gets a bit mask of the members that respond, including the local node.</summary>
     public uint Reachable => _answering | _self;
 
-    /// <summary>Of them, those that have been silent for a while: others are asked rather than them, but they count.</summary>
+    /// <summary>
+    /// Gets a bit mask of the reachable members that have been silent recently. Requests prefer other members, but suspected
+    /// members still count towards a quorum.
+    /// </summary>
     public uint Suspected => _suspected & _answering;
 
-    /// <summary>Whether a member answers.</summary>
+    /// <summary>Returns true if the member responds to requests.</summary>
     public bool Reaches(int member) => (Reachable >> member & 1) != 0;
 
-    /// <summary>The transport has a new session with a member, or datagrams pass again; or they don't any more.</summary>
+    /// <summary>Records that the transport's link to a member is up (a new or resumed session) or down.</summary>
     /// <remarks>
-    /// That they pass does not make a member reachable: Akka's streams over them may not be there yet. An answer shows that.
+    /// A working link does not make a member reachable, because the Akka association over the link may not exist yet. Only a
+    /// response does.
     /// </remarks>
     public void SetPassing(int member, bool passes)
     {
         var bit = 1u << member;
         _suspected &= ~bit;
-        _owesSinceMs[member] = Nothing; // what was asked before may never have left
+        // Earlier requests may never have been sent, so no response is expected for them.
+        _owesSinceMs[member] = Nothing;
         (_passing, _cut) = passes ? (_passing | bit, _cut & ~bit) : (_passing & ~bit, _cut | bit);
         _answering &= ~_cut;
     }
 
-    /// <summary>The transport has had no round trip to a member for a while, or there is one again.</summary>
+    /// <summary>Records whether the transport suspects a member because no round trip has completed recently.</summary>
     public void SetSuspected(int member, bool suspected) =>
         _suspected = suspected ? _suspected | 1u << member : _suspected & ~(1u << member);
 
-    /// <summary>A member was asked something that it answers at once. Who is asked nothing owes nothing.</summary>
+    /// <summary>
+    /// Records that a member was sent a request to which it should respond immediately. The response timeout runs only while such
+    /// a request is pending.
+    /// </summary>
     public void Asked(int member, long nowMs) => _owesSinceMs[member] = Math.Min(_owesSinceMs[member], nowMs);
 
-    /// <summary>A member has answered: both directions work.</summary>
+    /// <summary>Records a response from a member, which proves that the link works in both directions.</summary>
     /// <returns>
-    /// False for an answer that was still under way when the transport gave the link up: what is written now would be dropped.
-    /// The member is to be asked again when datagrams pass.
+    /// False if the transport has already declared the link down, so that new messages would be dropped. The caller must send
+    /// another request when the link is up again.
     /// </returns>
     public bool Answered(int member)
     {
@@ -65,8 +76,9 @@ internal sealed class LinkView(int members, int self, int patienceMs)
     }
 
     /// <summary>
-    /// Members to which datagrams pass and that don't answer: Akka holds an association that nobody reads. They count as out of
-    /// reach, and their sessions are to begin anew. Each is named again only after as much patience again.
+    /// Returns a bit mask of the members whose link is up but that do not respond, which indicates a stale Akka association.
+    /// These members become unreachable, and the caller must reset their sessions. A member is returned again only after another
+    /// timeout.
     /// </summary>
     public uint TakeDeaf(long nowMs)
     {
@@ -83,6 +95,6 @@ internal sealed class LinkView(int members, int self, int patienceMs)
         return deaf;
     }
 
-    // The two sides of a link wait for different times, so that they do not associate at the same moment once more.
+    // The two ends of a link use different timeouts, so that they do not reconnect at the same moment again.
     private int PatienceMs(int member) => self > member ? patienceMs + patienceMs / 2 : patienceMs;
 }

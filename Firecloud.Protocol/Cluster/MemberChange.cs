@@ -1,12 +1,14 @@
-// MemberChange.cs - turns what an operator wants into the goal of a configuration, or says why that can't be (protocol.md
-// section 9).
+// Converts an operator's membership command into a target configuration, or explains why the command is rejected. See
+// reconfiguration in docs/protocol.md.
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Protocol;
 
-/// <summary>What becomes of an order.</summary>
-/// <param name="Record">What is to be decided next; null where it is refused.</param>
-/// <param name="Told">For people: the steps, or why not and what to do.</param>
+/// <summary>The result of planning a membership command.</summary>
+/// <param name="Record">The configuration record to commit, or null if the command is rejected.</param>
+/// <param name="Told">
+/// The message for the operator, which lists the planned steps or gives the reason for the rejection and a remedy.
+/// </param>
 internal readonly record struct PlannedChange(ConfigurationRecord? Record, string Told)
 {
     /// <summary>Builds the reply to the operator.</summary>
@@ -29,31 +31,31 @@ internal readonly record struct PlannedChange(ConfigurationRecord? Record, strin
         };
 }
 
-/// <summary>Checks orders. Pure.</summary>
+/// <summary>Validates and plans membership commands. The methods have no side effects.</summary>
 internal static class MemberChange
 {
-    /// <summary>What an order leads to.</summary>
-    /// <param name="record">What was decided last.</param>
-    /// <param name="request">The order.</param>
-    /// <param name="whole">Members that answer and vote. Bit i is member i.</param>
+    /// <summary>Validates a membership command and returns the configuration record that starts the change.</summary>
+    /// <param name="record">The latest committed configuration record.</param>
+    /// <param name="request">The operator's membership command.</param>
+    /// <param name="whole">A bit mask of the reachable voting members. Bit i represents member i.</param>
     public static PlannedChange Of(ConfigurationRecord record, MemberRequest request, uint whole)
     {
         if (request.Order == MemberOrder.Abort)
         {
             return record.Goal is null
-                ? Refused("No change is under way.")
+                ? Refused("No membership change is in progress.")
                 : new PlannedChange(
                     record with
                     {
                         Goal = null,
                         Revision = record.Revision + 1,
                     },
-                    $"Nothing more is changed; the cluster stays at {record.Configuration}."
+                    $"The membership change is aborted. The cluster stays at {record.Configuration}."
                 );
         }
         if (record.Goal is { } goal)
             return Refused(
-                $"A change is under way already, to {Members(goal)}. Wait for its end, or stop it: firecloud member abort."
+                $"A membership change to {Members(goal)} is already in progress. Wait for it to finish, or stop it with 'firecloud member abort'."
             );
         if (request.Order == MemberOrder.RaiseEpoch)
             return RaiseEpoch(record, (uint)request.Number);
@@ -63,7 +65,7 @@ internal static class MemberChange
         if (request.Order == MemberOrder.Move)
             return Move(record, places, request, whole);
         if (places.Votes.Sum() == 0)
-            return Refused("No member would have a vote.");
+            return Refused("The change would leave the cluster without any voting member.");
         var next = record with
         {
             Goal = record.Configuration.With(places.Members, places.Votes, record.Configuration.Epoch),
@@ -72,7 +74,7 @@ internal static class MemberChange
         return Check(next, whole, request.IsForced);
     }
 
-    /// <summary>For people: host:port=votes of each member.</summary>
+    /// <summary>Formats the members of a configuration as a comma-separated list of <c>host:port=votes</c>.</summary>
     public static string Members(Configuration configuration) =>
         string.Join(
             ", ",
@@ -84,16 +86,17 @@ internal static class MemberChange
 
     private static PlannedChange RaiseEpoch(ConfigurationRecord record, uint epoch) =>
         epoch <= record.Configuration.Epoch
-            ? Refused($"The cluster is at epoch {record.Configuration.Epoch} already.")
+            ? Refused($"The cluster is already at epoch {record.Configuration.Epoch}.")
             : new PlannedChange(record.In(epoch), $"epoch {epoch}");
 
-    // Votes and memories stay, so there is no way in between: it is the next epoch, as what was said to the old address is over.
+    // An address change needs no intermediate steps, because the votes and stores stay the same. It still starts a new epoch, so
+    // that messages exchanged with the old address no longer count.
     private static PlannedChange Move(ConfigurationRecord record, Places places, MemberRequest request, uint whole)
     {
         var next = record.Next(places.Members, places.Votes);
         whole &= ~(1u << places.Of(request.Address));
         return next.Configuration.Votes.IsQuorum(whole)
-            ? new PlannedChange(next, $"{next.Configuration}: {request.Address} is to go on with the folder of {request.Member}")
+            ? new PlannedChange(next, $"{next.Configuration}: start {request.Address} with the data directory of {request.Member}")
             : Refused(WhyStuck(record, whole));
     }
 
@@ -101,13 +104,13 @@ internal static class MemberChange
     {
         var (place, comes) = (places.Of(request.Member), Parse(request.Address));
         if (request.Order != MemberOrder.Add && place < 0)
-            return $"{request.Member} is no member; there are {string.Join(", ", places.Members.Where(m => m != Member.Nobody))}.";
+            return $"{request.Member} is not a member. The members are {string.Join(", ", places.Members.Where(m => m != Member.Nobody))}.";
         if (request.Order is MemberOrder.Add or MemberOrder.Replace or MemberOrder.Move)
         {
             if (comes is null)
-                return $"'{request.Address}' is no address; give host:port, a port from 1 to 65535.";
+                return $"'{request.Address}' is not a valid address. Use host:port with a port from 1 to 65535.";
             if (places.Of(request.Address) >= 0)
-                return $"{comes} is a member already.";
+                return $"{comes} is already a member.";
         }
         var isPlain = places.IsPlain && request.Number <= 1;
         switch (request.Order)
@@ -120,7 +123,7 @@ internal static class MemberChange
                 return null;
             case MemberOrder.Add:
                 if (!places.Add(comes!, request.Number))
-                    return $"There are {Votes.MaxMembers} members, which is the limit.";
+                    return $"The cluster already has the maximum of {Votes.MaxMembers} members.";
                 if (isPlain)
                     places.BreakTies();
                 return null;
@@ -133,7 +136,7 @@ internal static class MemberChange
                 var most = places.Votes.Max();
                 var master = places.Votes.Count(v => v == most) == 1 ? places.Votes.IndexOf(most) : -1;
                 if (master == place)
-                    return $"{request.Member} is the master already.";
+                    return $"{request.Member} is already the master.";
                 if (master < 0)
                     places.Votes[place] = most + 1;
                 else
@@ -142,7 +145,8 @@ internal static class MemberChange
         }
     }
 
-    // The whole way, as it goes while those that answer now do, and who comes is there.
+    // Simulates every step of the change, assuming that the reachable members stay reachable and that new members start and
+    // recover.
     private static PlannedChange Check(ConfigurationRecord ordered, uint whole, bool isForced)
     {
         var steps = new List<string>();
@@ -160,17 +164,17 @@ internal static class MemberChange
             record = step.Record;
             if (record.Goal is null)
                 break;
-            // Who is new has no memory until it has taken over that of the others.
+            // A new member cannot vote until it has recovered the cluster's state from the other members.
             var comes = New(record.Configuration);
             var spare = Spare(record.Configuration.Votes, whole & ~comes);
             if (spare == 0 && before > 0 && !isForced)
             {
                 return Refused(
-                    $"In between, at {record.Configuration}, no member that answers could fail without stopping the cluster. "
-                        + "Bring the silent ones back first, or go on all the same with --force."
+                    $"In the intermediate configuration {record.Configuration}, the failure of any reachable member would stop the cluster. "
+                        + "Restore the unreachable members first, or use --force to continue anyway."
                 );
             }
-            steps.Add($"{record.Configuration}: any one of {spare} members that answer may fail");
+            steps.Add(spare == 0 ? $"{record.Configuration}: cannot tolerate the failure of any voting member" : $"{record.Configuration}: tolerates the failure of {(spare == 1 ? "1 specific member" : $"any one of {spare} reachable members")}");
             whole |= comes;
         }
         return new PlannedChange(ordered, string.Join("\n", steps));
@@ -183,12 +187,12 @@ internal static class MemberChange
             for (var i = 0; i < record.Configuration.Members.Count; i++)
             {
                 if ((whole >> i & 1) == 0 && record.Configuration.Votes[i] < goal.Votes[i])
-                    return $"{record.Configuration.Members[i]} is to have more votes, and does not vote now. Start it, or wait until it does.";
+                    return $"{record.Configuration.Members[i]} must receive more votes but is not voting. Start it, or wait until it votes.";
             }
         }
         var votes = record.Configuration.Votes;
-        return $"Members with {votes.Of(whole)} votes answer, {votes.Quorum} of {votes.Total} are needed, and without the member that goes. "
-            + "Bring others back first.";
+        return $"The reachable members have {votes.Of(whole)} votes, but {votes.Quorum} of {votes.Total} are required, not counting the departing member. "
+            + "Restore the unreachable members first.";
     }
 
     private static uint New(Configuration configuration)
@@ -210,7 +214,8 @@ internal static class MemberChange
     {
         var colon = text.LastIndexOf(':');
         var isPort = int.TryParse(text.AsSpan(colon + 1), out var port) && port is >= 1 and <= 65535;
-        return colon > 0 && isPort ? new Member(text[..colon].ToLowerInvariant(), port) : null; // as in settings
+        // Host names are lower-cased, as they are when the settings are parsed.
+        return colon > 0 && isPort ? new Member(text[..colon].ToLowerInvariant(), port) : null;
     }
 
     private sealed class Places(Configuration configuration)
@@ -224,10 +229,16 @@ internal static class MemberChange
                 m != Member.Nobody && string.Equals(m.ToString(), address, StringComparison.OrdinalIgnoreCase)
             );
 
-        /// <summary>Nobody has more than one vote, but for a master with two.</summary>
+        /// <summary>
+        /// Gets a value indicating whether the votes follow the default scheme, in which at most one member has two votes and no
+        /// other member has more than one.
+        /// </summary>
         public bool IsPlain => Votes.TrueForAll(v => v <= 2) && Votes.Count(v => v == 2) <= 1;
 
-        /// <summary>Of an even number of members one has two votes. Of an odd one nobody has: then more may fail.</summary>
+        /// <summary>
+        /// Gives the master two votes if the number of voting members is even. With an odd number, every member has one vote,
+        /// which tolerates more failures.
+        /// </summary>
         public void BreakTies()
         {
             var master = Votes.IndexOf(2) is >= 0 and var two ? two : Votes.FindIndex(v => v > 0);

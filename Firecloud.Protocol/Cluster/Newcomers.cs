@@ -1,23 +1,26 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Members that can be used since a moment ago only. A process that has just started is slow, as .NET still compiles what it
-/// runs, so whoever owns its shards by then keeps them for a while. It steers only.
+/// Tracks the members that have only just become available. A new process is slow while the JIT compiler warms up, so the current
+/// owners keep its shards for a short time. The result is a hint, and safety does not depend on it.
 /// </summary>
 internal sealed class Newcomers
 {
-    /// <summary>So long a member is new, milliseconds.</summary>
+    /// <summary>The duration for which a member counts as warming up, in milliseconds.</summary>
     public const int NewMs = 2000;
 
     private readonly long[] _sinceMs = new long[Votes.MaxMembers];
     private uint _present;
     private uint _new;
 
-    /// <summary>Who is new. Nobody who came when the others were no quorum without it, as when all have just started.</summary>
-    /// <param name="usable">Members that vote and can be reached. Bit i is member i.</param>
-    /// <param name="suspected">Those of them that have been silent for a while.</param>
-    /// <param name="votes">Of the members.</param>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
+    /// <summary>
+    /// Updates and returns the bit mask of the members that are warming up. A member is not included if the other members had no
+    /// quorum without it when it arrived, for example after a full cluster start.
+    /// </summary>
+    /// <param name="usable">A bit mask of the reachable voting members. Bit i represents member i.</param>
+    /// <param name="suspected">A bit mask of the usable members that have been silent recently.</param>
+    /// <param name="votes">The votes of each member.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public uint Among(uint usable, uint suspected, Votes votes, long nowMs)
     {
         var (come, settled) = (usable & ~_present, 0u);
@@ -31,7 +34,8 @@ internal sealed class Newcomers
         if (votes.IsQuorum(settled))
             _new |= come;
         _new &= usable & ~settled;
-        // Who is needed once stays needed: shards that go to and fro cost more than one that is slow.
+        // The warm-up ends permanently once these members are needed for a quorum, because moving shards back and forth costs
+        // more than a slow owner.
         if (!votes.IsQuorum(usable & ~suspected & ~_new))
             _new = 0;
         _present = usable;

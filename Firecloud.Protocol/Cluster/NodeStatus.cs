@@ -3,20 +3,26 @@ using System.Text.Json.Serialization;
 
 namespace Firecloud.Protocol;
 
-/// <summary>One member, as a node sees it.</summary>
-/// <param name="Node">Its number.</param>
-/// <param name="Address">host:port.</param>
-/// <param name="Votes">Its votes.</param>
-/// <param name="Master">True for the member that breaks ties.</param>
-/// <param name="Reachable">The transport reaches it.</param>
-/// <param name="Voting">It said last that it votes.</param>
-/// <param name="Route">How datagrams get there: "direct", "via host:port", "via host:port and host:port", "none"; null for
-/// itself.</param>
-/// <param name="Full">Its disk had no room for new values when it was heard last.</param>
-/// <param name="Heard">Its datagrams arrive here directly.</param>
-/// <param name="DifferingShards">Shards in which the node's replica differed from it when last compared; under load a few always
-/// do.</param>
-/// <param name="Link">What the transport counts of it; null for itself, and before the first session.</param>
+/// <summary>The status of one member as seen by the reporting node.</summary>
+/// <param name="Node">The member's index in the cluster configuration.</param>
+/// <param name="Address">The member's address as <c>host:port</c>.</param>
+/// <param name="Votes">The number of votes that the member has.</param>
+/// <param name="Master">True if the member is the master, which has the tie-breaking vote.</param>
+/// <param name="Reachable">True if the transport can reach the member.</param>
+/// <param name="Voting">True if the member last reported that it votes.</param>
+/// <param name="Route">
+/// The route of datagrams to the member: "direct", "via host:port", "via host:port and host:port" or "none". Null for the
+/// reporting node itself.
+/// </param>
+/// <param name="Full">True if the member last reported that its disk is too full to accept new values.</param>
+/// <param name="Heard">True if the member's datagrams arrive directly, without a relay.</param>
+/// <param name="DifferingShards">
+/// The number of shards that differed from the local replica in the last anti-entropy comparison. A few shards always differ
+/// under load.
+/// </param>
+/// <param name="Link">
+/// The transport counters for the member. Null for the reporting node itself and before the first session.
+/// </param>
 public sealed record MemberStatus(
     int Node,
     string Address,
@@ -31,13 +37,13 @@ public sealed record MemberStatus(
     LinkStatus? Link
 );
 
-/// <summary>The transport's link to one member, over all its sessions.</summary>
-/// <param name="RoundTripMicros">Smoothed round trip, microseconds; 0 before the first.</param>
-/// <param name="DatagramsOut">Session datagrams sent.</param>
-/// <param name="DatagramsLost">Of them, found lost.</param>
-/// <param name="FramesRetransmitted">Frames sent again.</param>
-/// <param name="BytesIn">Bytes of session datagrams received.</param>
-/// <param name="BytesOut">Bytes of session datagrams sent.</param>
+/// <summary>The transport counters for the link to one member, summed over all sessions.</summary>
+/// <param name="RoundTripMicros">The smoothed round-trip time in microseconds, or 0 before the first measurement.</param>
+/// <param name="DatagramsOut">The number of session datagrams sent.</param>
+/// <param name="DatagramsLost">The number of sent datagrams that were detected as lost.</param>
+/// <param name="FramesRetransmitted">The number of frames retransmitted.</param>
+/// <param name="BytesIn">The total size of the received session datagrams, in bytes.</param>
+/// <param name="BytesOut">The total size of the sent session datagrams, in bytes.</param>
 public sealed record LinkStatus(
     long RoundTripMicros,
     long DatagramsOut,
@@ -47,136 +53,152 @@ public sealed record LinkStatus(
     long BytesOut
 );
 
-/// <summary>One client with a session.</summary>
-/// <param name="Name">The name of its secret; "clients" for one without a name.</param>
-/// <param name="Address">host:port.</param>
-/// <param name="HeldBytes">What it holds of the node's client-buffers.</param>
+/// <summary>The status of a client that has a session with the node.</summary>
+/// <param name="Name">The name of the secret that the client authenticated with, or "clients" for the unnamed secret.</param>
+/// <param name="Address">The client's address as <c>host:port</c>.</param>
+/// <param name="HeldBytes">The number of bytes that the client occupies in the node's <c>client-buffers</c> budget.</param>
 public sealed record ClientStatus(string Name, string Address, long HeldBytes);
 
-/// <summary>Where a node keeps its records.</summary>
-/// <param name="Kind">disk or memory.</param>
-/// <param name="Folder">The folder; null in memory.</param>
-/// <param name="FreeBytes">Bytes free on its disk; -1 in memory, and before it was looked at.</param>
-/// <param name="Full">True while there is no room for new values.</param>
-/// <param name="SetAside">Folders of damaged stores that were set aside; delete them when they are not needed any more.</param>
+/// <summary>The status of a node's record store.</summary>
+/// <param name="Kind">The storage kind, either "disk" or "memory".</param>
+/// <param name="Folder">The data directory, or null for an in-memory store.</param>
+/// <param name="FreeBytes">The free disk space in bytes, or -1 for an in-memory store and before the first measurement.</param>
+/// <param name="Full">True if the disk is too full to accept new values.</param>
+/// <param name="SetAside">
+/// The directories of corrupt stores that were moved aside. An operator can delete them when they are no longer needed.
+/// </param>
 public sealed record StoreStatus(string Kind, string? Folder, long FreeBytes, bool Full, IReadOnlyList<string> SetAside)
 {
-    /// <summary>Bytes of its tables on disk; 0 in memory.</summary>
+    /// <summary>Gets the size of the store's table files in bytes, or 0 for an in-memory store.</summary>
     public long SizeBytes { get; init; }
 
-    /// <summary>Bytes that wait to be merged: more than usual means that the disk is behind.</summary>
+    /// <summary>
+    /// Gets the number of bytes that are waiting for compaction. An unusually high value means that the disk cannot keep up.
+    /// </summary>
     public long ToMergeBytes { get; init; }
 }
 
-/// <summary>The requests of one kind that a node took: those of its Redis clients and of its own process.</summary>
-/// <param name="Kind">Get, Put and so on.</param>
-/// <param name="Done">Since the start.</param>
-/// <param name="Refused">Since the start: certainly not done.</param>
-/// <param name="Unknown">Since the start: nobody can tell whether they were done.</param>
-/// <param name="P50Micros">Half of those of the last seconds, ten at most, took less, microseconds; null without any.</param>
-/// <param name="P99Micros">All but a hundredth of them took less.</param>
+/// <summary>
+/// The statistics for one kind of request that a node has received from its Redis clients and from its own process.
+/// </summary>
+/// <param name="Kind">The name of the operation, such as "Get" or "Put".</param>
+/// <param name="Done">The number of requests completed since the node started.</param>
+/// <param name="Refused">
+/// The number of requests refused since the node started. A refused request was definitely not applied.
+/// </param>
+/// <param name="Unknown">The number of requests with an unknown outcome since the node started.</param>
+/// <param name="P50Micros">
+/// The median latency over at most the last ten seconds, in microseconds, or null if there were no requests.
+/// </param>
+/// <param name="P99Micros">
+/// The 99th percentile latency over at most the last ten seconds, in microseconds, or null if there were no requests.
+/// </param>
 public sealed record OperationStatus(string Kind, long Done, long Refused, long Unknown, long? P50Micros, long? P99Micros);
 
-/// <summary>A node's status: what <c>firecloud status --json</c> prints.</summary>
+/// <summary>The status of a node, as printed by <c>firecloud status --json</c>.</summary>
 public sealed record NodeStatus
 {
-    /// <summary>The node's number.</summary>
+    /// <summary>Gets the node's member index.</summary>
     public required int Node { get; init; }
 
-    /// <summary>The node's address.</summary>
+    /// <summary>Gets the node's address as <c>host:port</c>.</summary>
     public required string Address { get; init; }
 
-    /// <summary>What is being done to change the members, for people; null where nothing is.</summary>
+    /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Change { get; init; }
 
-    /// <summary>waiting, voting or recovering.</summary>
+    /// <summary>Gets the node's state, such as "waiting", "voting" or "recovering".</summary>
     public required string State { get; init; }
 
-    /// <summary>What keeps the node from voting; null where nothing does.</summary>
+    /// <summary>Gets the reason why the node does not vote, or null if there is no problem.</summary>
     public string? Why { get; init; }
 
-    /// <summary>The cluster's id, hexadecimal; null before it is formed.</summary>
+    /// <summary>Gets the cluster ID in hexadecimal, or null before the cluster is bootstrapped.</summary>
     public string? Cluster { get; init; }
 
-    /// <summary>The configuration's epoch.</summary>
+    /// <summary>Gets the epoch of the cluster configuration.</summary>
     public required uint Epoch { get; init; }
 
-    /// <summary>The revision of the membership record within its epoch. It grows when a change begins or ends.</summary>
+    /// <summary>
+    /// Gets the revision of the configuration record within its epoch. The revision increases when a membership change starts or
+    /// ends.
+    /// </summary>
     public uint Revision { get; init; }
 
     /// <summary>
-    /// The target membership of the change in progress, as <c>host:port=votes</c> pairs, or null if no change is in progress.
+    /// Gets the target membership of the change in progress, as <c>host:port=votes</c> pairs, or null if no change is in
+    /// progress.
     /// </summary>
     public string? Goal { get; init; }
 
-    /// <summary>Number of shards.</summary>
+    /// <summary>Gets the number of shards.</summary>
     public required int Shards { get; init; }
 
-    /// <summary>Votes that this node reaches.</summary>
+    /// <summary>Gets the total votes of the members that this node can reach.</summary>
     public required int VotesReachable { get; init; }
 
-    /// <summary>Votes that decide.</summary>
+    /// <summary>Gets the number of votes required for a quorum.</summary>
     public required int VotesNeeded { get; init; }
 
-    /// <summary>True when requests at this node can be done.</summary>
+    /// <summary>Gets a value indicating whether this node can currently serve requests.</summary>
     public required bool Serving { get; init; }
 
-    /// <summary>Where it keeps its records.</summary>
+    /// <summary>Gets the status of the node's record store.</summary>
     public StoreStatus? Store { get; init; }
 
-    /// <summary>Every member.</summary>
+    /// <summary>Gets the status of every member as seen by this node.</summary>
     public required IReadOnlyList<MemberStatus> Members { get; init; }
 
     /// <summary>
-    /// Clients with a session by their secret, those that hold most first; at most 100. Empty where there are no secrets.
+    /// Gets up to 100 authenticated clients, in descending order of buffer usage. The list is empty if no secrets are configured.
     /// </summary>
     public IReadOnlyList<ClientStatus> Clients { get; init; } = [];
 
-    /// <summary>Counters by name.</summary>
+    /// <summary>Gets the node's counters, keyed by name.</summary>
     public required IReadOnlyDictionary<string, long> Counters { get; init; }
 
-    /// <summary>By kind; a kind without any is missing.</summary>
+    /// <summary>Gets the statistics for each kind of request. Kinds without any requests are omitted.</summary>
     public IReadOnlyList<OperationStatus> Operations { get; init; } = [];
 
-    /// <summary>The version of the program that the node runs.</summary>
+    /// <summary>Gets the Firecloud version that the node runs.</summary>
     public string Version { get; init; } = "";
 
-    /// <summary>The max key length in bytes. It must be the same on every node.</summary>
+    /// <summary>Gets the maximum key length in bytes. The limit must be the same on every node.</summary>
     public int MaxKeyBytes { get; init; }
 
-    /// <summary>The max value length in bytes. It must be the same on every node.</summary>
+    /// <summary>Gets the maximum value length in bytes. The limit must be the same on every node.</summary>
     public int MaxValueBytes { get; init; }
 
-    /// <summary>Memory of the process, bytes.</summary>
+    /// <summary>Gets the memory usage of the node's process, in bytes.</summary>
     public long MemoryBytes { get; init; }
 
-    /// <summary>Its clock, milliseconds since 1970.</summary>
+    /// <summary>Gets the node's wall-clock time, in milliseconds since the Unix epoch.</summary>
     public long ClockMs { get; init; }
 
-    /// <summary>Milliseconds since the node started.</summary>
+    /// <summary>Gets the time since the node started, in milliseconds.</summary>
     public long UptimeMs { get; init; }
 
-    /// <summary>Members of Akka.Cluster, advisory: address and status.</summary>
+    /// <summary>Gets the address and status of each Akka.Cluster member. The list is informational only.</summary>
     public IReadOnlyList<string> AkkaCluster { get; init; } = [];
 
-    /// <summary>The status as JSON.</summary>
+    /// <summary>Serializes the status as indented UTF-8 JSON.</summary>
     public byte[] ToJson() => JsonSerializer.SerializeToUtf8Bytes(this, StatusJson.Default.NodeStatus);
 
-    /// <summary>The same on one line.</summary>
+    /// <summary>Serializes the status as UTF-8 JSON on a single line.</summary>
     internal byte[] ToLine() => JsonSerializer.SerializeToUtf8Bytes(this, StatusLineJson.Default.NodeStatus);
 
-    /// <summary>Reads a status.</summary>
-    /// <param name="json">UTF-8 JSON.</param>
+    /// <summary>Deserializes a status from JSON.</summary>
+    /// <param name="json">The status as UTF-8 JSON.</param>
     public static NodeStatus? FromJson(ReadOnlySpan<byte> json) =>
         JsonSerializer.Deserialize(json, StatusJson.Default.NodeStatus);
 }
 
-/// <summary>Serializers of the status, made at compile time.</summary>
+/// <summary>The source-generated JSON serializer context for <see cref="NodeStatus"/>, with indented output.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase, WriteIndented = true)]
 [JsonSerializable(typeof(NodeStatus))]
 internal sealed partial class StatusJson : JsonSerializerContext;
 
-/// <summary>As <see cref="StatusJson"/>, on one line.</summary>
+/// <summary>The source-generated JSON serializer context for <see cref="NodeStatus"/>, with single-line output.</summary>
 [JsonSourceGenerationOptions(PropertyNamingPolicy = JsonKnownNamingPolicy.CamelCase)]
 [JsonSerializable(typeof(NodeStatus))]
 internal sealed partial class StatusLineJson : JsonSerializerContext;

@@ -1,88 +1,94 @@
-// Scan.cs - reads every key of a running cluster: merges the members' pages and decides each key as a Read of it would be decided
-// (protocol.md section 5). So each key is read by itself at some moment while the scan runs; nobody is held up and nothing has
-// to be kept between two pages.
+// Reads every key of a running cluster by merging pages from the members and applying the quorum read rule to each key (see reads
+// and writes in docs/protocol.md). A scan is not a snapshot, because each key is read at some moment during the scan. It blocks
+// no writes, and the members keep no state between pages.
 //
-// DECIDED    the newest version is held, not merely heard, by a quorum of members that count: it is chosen, and a write done
-//            before the scan began is not newer, because every two quorums share a member.
-// TO BE ASKED  any other key: a write is under way, a member is behind, a tombstone is dropped by some. The union of the answers
-//              would bring back what was deleted; the driver gets the key instead.
-// INPUTS     pages; each may come late, twice or never. Join and Leave: whom the driver asks.
-// OUTPUTS    Take: keys in order. Wants and Next: which page to ask for.
+// A key is decided if a quorum of the counted members has accepted its newest version. That version is chosen, and no write that
+// completed before the scan can be newer, because any two quorums intersect.
+//
+// Any other key is undecided, for example because a write is in flight, a member is behind, or only some members have purged a
+// tombstone. The caller must read such a key with a normal get, because the union of the pages could resurrect a deleted value.
+//
+// Pages may be delayed, duplicated or lost.
 namespace Firecloud.Protocol;
 
-/// <summary>What a scan found of one key.</summary>
-/// <param name="Key">The key.</param>
-/// <param name="Version">The version that clients see.</param>
-/// <param name="ExpiresAt">When the value may be dropped; 0 is never.</param>
-/// <param name="Value">The value; null where it was not asked for, or is not known.</param>
-/// <param name="IsDecided">False: the key has to be got.</param>
+/// <summary>The result of a scan for one key.</summary>
+/// <param name="Key">The scanned key.</param>
+/// <param name="Version">The version of the value as reported to clients.</param>
+/// <param name="ExpiresAt">The expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</param>
+/// <param name="Value">The value, or null if values were not requested or the value is unknown.</param>
+/// <param name="IsDecided">
+/// True if a quorum has accepted this version. If false, the caller must read the key with a normal get.
+/// </param>
 internal readonly record struct ScannedKey(Key Key, EntryVersion Version, long ExpiresAt, byte[]? Value, bool IsDecided)
 {
     /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }
 }
 
-/// <summary>Merges the pages of one scan.</summary>
-/// <param name="configuration">The cluster.</param>
-/// <param name="rules">For tests; the protocol's where null.</param>
-/// <param name="from">Keys behind this place are read; all of them by default.</param>
+/// <summary>Merges the pages that the members return for one scan.</summary>
+/// <param name="configuration">The cluster configuration.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+/// <param name="from">The position after which the scan starts. The default scans all keys.</param>
 internal sealed class Scan(Configuration configuration, Rules? rules = null, ScanPosition from = default)
 {
-    private const int PagesAhead = 2; // of one member: one that is merged, one under way or waiting
+    // The limit per member, which allows one page to be merged while the next is in flight or queued.
+    private const int PagesAhead = 2;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly Lane?[] _lanes = new Lane?[configuration.Members.Count];
     private uint _counted;
     private bool _frontsChanged = true;
 
-    /// <summary>Everything up to here is decided.</summary>
+    /// <summary>Gets the position up to which all keys have been merged.</summary>
     public ScanPosition At { get; private set; } = from;
 
     public bool IsDone => At.Shard >= configuration.Shards;
 
-    /// <summary>The part that is done, from 0 to 1.</summary>
+    /// <summary>Gets the completed fraction of the scan, from 0 to 1.</summary>
     public double Fraction => (At.Shard + (double)At.Leaf / HashTree.Leaves) / configuration.Shards;
 
     /// <summary>
-    /// The highest ballot that any page named. No version that was chosen before the scan began has a higher one.
+    /// Gets the highest promised ballot in any page. No version that was chosen before the scan started has a higher ballot.
     /// </summary>
     public Ballot Promised { get; private set; }
 
-    /// <summary>Bit i: member i takes part.</summary>
+    /// <summary>Gets a bit mask of the members that participate in the scan. Bit i represents member i.</summary>
     public uint Members { get; private set; }
 
-    /// <summary>False: with the members that take part nothing can be decided.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the participating members form a quorum. The scan cannot advance without one.
+    /// </summary>
     public bool HasQuorum => _rules.IsQuorum(configuration.Votes, Members);
 
-    /// <summary>A member takes part, from here on.</summary>
+    /// <summary>Adds a member to the scan, starting at the current position.</summary>
     public void Join(int member)
     {
         _lanes[member] ??= new Lane { Next = At };
         Change(Members | 1u << member);
     }
 
-    /// <summary>A member is not asked any more: it is silent, or said that it can't.</summary>
+    /// <summary>Removes a member from the scan, because the member is unresponsive or cannot serve pages.</summary>
     public void Leave(int member)
     {
         _lanes[member] = null;
         Change(Members & ~(1u << member));
     }
 
-    /// <summary>True when a member shall be asked for the page at <see cref="Next"/>.</summary>
+    /// <summary>Returns true if the caller should request the page at <see cref="Next"/> from the member.</summary>
     public bool Wants(int member) =>
         _lanes[member] is { } lane && lane.Pages.Count < PagesAhead && lane.Next.Shard < configuration.Shards;
 
-    /// <summary>Where a member's next page begins.</summary>
+    /// <summary>Returns the position after which the member's next page starts.</summary>
     public ScanPosition Next(int member) => _lanes[member]!.Next;
 
-    /// <summary>A page came.</summary>
-    /// <returns>False when no honest member sends such a page.</returns>
+    /// <summary>Adds a page that a member has returned.</summary>
+    /// <returns>False if the page is invalid, because it belongs to another epoch or its keys are out of order.</returns>
     public bool Add(ScanAnswer page)
     {
         if (!_rules.SameEpoch(page.Epoch, configuration.Epoch) || !IsInOrder(page))
             return false;
         if (_lanes[page.From] is not { } lane || lane.Next != page.After)
-            return true; // late, or twice
+            return true; // A late or duplicate page is ignored.
         Promised = Promised >= page.Promised ? Promised : page.Promised;
         lane.Pages.Enqueue(page);
         lane.Next = page.UpTo;
@@ -90,8 +96,11 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         return true;
     }
 
-    /// <summary>The next keys that are there or have to be asked for; none when more pages are needed, or at the end.</summary>
-    /// <param name="most">At most so many.</param>
+    /// <summary>
+    /// Returns the next existing or undecided keys in scan order. The result is empty if more pages are needed or the scan is
+    /// complete.
+    /// </summary>
+    /// <param name="most">The maximum number of keys to return.</param>
     public IReadOnlyList<ScannedKey> Take(int most)
     {
         var found = new List<ScannedKey>();
@@ -120,7 +129,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         _frontsChanged = true;
     }
 
-    // Every member that takes part has a page that reaches beyond what is decided.
+    // Discards consumed pages, and returns true if every participating member has a page that extends beyond the current
+    // position.
     private bool HasFronts()
     {
         foreach (var lane in _lanes)
@@ -140,7 +150,8 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
         return true;
     }
 
-    // A page of a life that another page outdates counts for nothing: it is asked for again.
+    // A page does not count if another page reports a later incarnation of its sender. If no quorum remains, the pages that do
+    // not count are requested again.
     private bool CountsFronts()
     {
         if (!_frontsChanged)
@@ -211,7 +222,7 @@ internal sealed class Scan(Configuration configuration, Rules? rules = null, Sca
 
         public ScanPosition? Head { get; private set; }
 
-        // A member that joined anew may send keys that are decided already.
+        // A member that has rejoined the scan may send keys that were already merged.
         public void SkipTo(ScanPosition at, int shards)
         {
             if (Head > at)

@@ -1,16 +1,15 @@
-// Sweep.cs - brings whatever was chosen in earlier epochs to a quorum of this one (protocol.md section 9). Each member that
-// votes is asked for its keys without their values; a key whose newest version no quorum holds is got from its owner, which
-// writes it again.
+// Copies every value that was chosen in an earlier epoch to a quorum of the current epoch (see reconfiguration in
+// docs/protocol.md). The keys of all voting members are scanned without their values. If no quorum has accepted the newest
+// version of a key, the key is read from its owner. That read is sufficient, because an owner completes a get only after a quorum
+// of the current epoch has accepted the newest version.
 //
-// WHY GETS   an owner that answers a get knows that a quorum of this epoch holds the newest version: that is all that is wanted.
-// INPUTS     pages and answers; each may come late, twice or never. OnTick asks again.
-// OUTPUTS    Questions, for members' replicas; Gets, for the own gateway. IsDone.
-// WATCH      pages of another epoch count for nothing: until a member has adopted this one, it may still take writes of the last.
+// Pages and responses may be delayed, duplicated or lost, so OnTick retries requests. Pages from another epoch are ignored,
+// because a member that has not installed the current epoch may still accept writes of the previous one.
 namespace Firecloud.Protocol;
 
-/// <summary>One sweep, in one epoch.</summary>
-/// <param name="configuration">Of the epoch in which everything is to be chosen.</param>
-/// <param name="rules">For tests; the protocol's where null.</param>
+/// <summary>Re-replicates all keys to a quorum of one epoch.</summary>
+/// <param name="configuration">The configuration of the epoch in which every key must be chosen.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class Sweep(Configuration configuration, Rules? rules = null)
 {
     private const int MostGets = 64;
@@ -24,21 +23,21 @@ internal sealed class Sweep(Configuration configuration, Rules? rules = null)
     private ulong _lastNonce;
     private int _underWay;
 
-    /// <summary>For members' replicas.</summary>
+    /// <summary>Gets the scan requests that the caller must send to the members' replicas.</summary>
     public List<(int Member, ScanQuestion Question)> Questions { get; } = [];
 
-    /// <summary>For the own gateway.</summary>
+    /// <summary>Gets the read requests that the caller must submit to the local gateway.</summary>
     public List<PendingRequest> Gets { get; } = [];
 
-    /// <summary>Every key is chosen in this epoch.</summary>
+    /// <summary>Gets a value indicating whether every key is chosen in the current epoch.</summary>
     public bool IsDone => _scan.IsDone && _toGet.Count == 0 && _underWay == 0;
 
-    /// <summary>The part that is done, from 0 to 1.</summary>
+    /// <summary>Gets the completed fraction of the re-replication, from 0 to 1.</summary>
     public double Fraction => _scan.Fraction;
 
-    /// <summary>Time passes.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
-    /// <param name="whole">Members that answer and vote. Bit i is member i.</param>
+    /// <summary>Updates the set of scanned members and retries scan requests that have timed out.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="whole">A bit mask of the reachable voting members. Bit i represents member i.</param>
     public void OnTick(long nowMs, uint whole)
     {
         for (var member = 0; member < _askedMs.Length; member++)
@@ -54,7 +53,7 @@ internal sealed class Sweep(Configuration configuration, Rules? rules = null)
         GoOn(nowMs);
     }
 
-    /// <summary>A member has sent a page.</summary>
+    /// <summary>Processes a scan page from a member.</summary>
     public void OnPage(ScanAnswer page, long nowMs)
     {
         if (page.Nonce != _nonces[page.From] || page.Nonce == 0)
@@ -70,7 +69,7 @@ internal sealed class Sweep(Configuration configuration, Rules? rules = null)
         {
             foreach (var key in found)
             {
-                if (!key.IsDecided) // deleted ones too: another member may still have the value
+                if (!key.IsDecided) // Deleted keys are included, because another member may still have the old value.
                     _toGet.Enqueue(key.Key);
             }
         }

@@ -1,37 +1,53 @@
-// Gateway.cs - retries, floors and at-most-once (protocol.md section 6), for the node or client that took a request.
+// The gateway assigns request IDs, tracks floors and retries requests for a node or a client (see "At-most-once execution" in
+// docs/protocol.md). A shard's floor is the highest version that the gateway knows to be chosen.
 //
-// INPUTS   Submit, OnReply, OnAnnouncement, OnTick, SetReachable. Replies may come late or never.
-// OUTPUTS  Outbox: requests per coordinator, in the order in which they are to arrive there; answers through PendingRequest. NOT
-//          HERE sockets, clocks, Akka. The jitter comes from the Random given, so a seed replays it.
-// WATCH    a reply that says "not run" speaks of one attempt only: MayHaveRun keeps what earlier attempts may have done.
+// The gateway performs no I/O and reads no clock. It queues outgoing requests per coordinator in Outbox, in the order in which
+// they must arrive, and returns results through PendingRequest. Replies may arrive late or never. All jitter comes from the
+// supplied Random, so a seed reproduces a run.
+//
+// A reply that reports "not executed" applies to one attempt only. PendingRequest.MayHaveRun records whether an earlier attempt
+// may have been applied.
 namespace Firecloud.Protocol;
 
-/// <summary>Bounds and patience of one gateway, in milliseconds.</summary>
-/// <param name="MaxPending">Requests under way; above it they are refused as busy.</param>
-/// <param name="AttemptMs">Wait for a coordinator that can be reached before another attempt.</param>
-/// <param name="BackoffMs">Wait before an attempt that no one is known to take; jitter of up to as much is added.</param>
+/// <summary>The capacity limits and timeouts of a gateway.</summary>
+/// <param name="MaxPending">The maximum number of pending requests. Further requests are refused as busy.</param>
+/// <param name="AttemptMs">
+/// The time to wait for a reply from a reachable coordinator before the next attempt, in milliseconds.
+/// </param>
+/// <param name="BackoffMs">
+/// The delay before a retry when no coordinator is known to be available, in milliseconds. A random jitter of up to the same
+/// duration is added.
+/// </param>
 /// <param name="QuorumGraceMs">
-/// For this long after the last sign of a quorum (a request done, or enough members in reach) requests wait for its return
-/// before they are refused.
+/// The time for which requests wait for a lost quorum to return before they are refused, in milliseconds. The time counts from
+/// the last completed request or the last moment at which a quorum was reachable.
 /// </param>
 public sealed record GatewayLimits(int MaxPending, int AttemptMs, int BackoffMs, int QuorumGraceMs)
 {
-    /// <summary>Batches to one coordinator of which nothing is answered; what comes on top waits, and goes together.</summary>
+    /// <summary>
+    /// Gets the maximum number of unacknowledged batches per coordinator. Further requests are queued and later sent as one
+    /// batch.
+    /// </summary>
     public int MaxBatches { get; init; } = int.MaxValue;
 
-    /// <summary>Bytes of requests under way, about; above it they are refused as busy.</summary>
+    /// <summary>
+    /// Gets the approximate maximum total size of pending requests, in bytes. Further requests are refused as busy.
+    /// </summary>
     public long Memory { get; init; } = long.MaxValue;
 }
 
-/// <summary>See <see cref="Gateway.Answered"/>.</summary>
+/// <summary>Handles the result of a completed request. See <see cref="Gateway.Answered"/>.</summary>
 internal delegate void RequestAnswered(PendingRequest request, in OperationResult result);
 
-/// <summary>Runs clients' requests to their end.</summary>
+/// <summary>
+/// Sends client requests to coordinators and retries them until they complete or time out. Each request takes effect at most
+/// once.
+/// </summary>
 internal sealed class Gateway
 {
     private const int MaxHops = 3;
     private const int MaxDoublings = 4;
-    private const int Large = 64 << 10; // bytes
+    private const int Large = 64 << 10;
 
     private readonly GatewayLimits _limits;
     private readonly ulong _client;
@@ -39,26 +55,30 @@ internal sealed class Gateway
     private readonly Rules _rules;
     private readonly Dictionary<RequestId, PendingRequest> _pending = [];
     private readonly EntryVersion[] _floors;
-    private readonly Ballot[,] _ballots; // [coordinator, shard]: the ballot it is believed to hold
-    private readonly int[] _holders; // by shard: a holder that another coordinator named, or -1
+    // The ballot that each coordinator is believed to hold, indexed by [coordinator, shard].
+    private readonly Ballot[,] _ballots;
+    private readonly int[] _holders; // The owner of each shard according to the last redirect, or -1 if unknown.
     private readonly int _self;
-    private readonly BatchWindow[] _windows; // by coordinator
+    private readonly BatchWindow[] _windows; // Indexed by the coordinator's member index.
     private Configuration _configuration;
     private long _pendingBytes;
     private ulong _lastNumber;
     private uint _reachable;
-    private uint _responsive; // of them, those that are not suspected; all of them where that leaves none
+    // The reachable members that are not suspected, or all reachable members if every one is suspected.
+    private uint _responsive;
     private long _nowMs;
     private long? _quorumLostMs;
     private long _lastDoneMs = long.MinValue / 2;
 
-    /// <summary>Creates a gateway.</summary>
-    /// <param name="configuration">The cluster.</param>
-    /// <param name="self">The member whose coordinator is in the same actor, or -1 for a client.</param>
-    /// <param name="client">A random number that no other gateway uses: a node's boot.</param>
-    /// <param name="limits">Bounds.</param>
-    /// <param name="jitter">For back-off only.</param>
-    /// <param name="rules">For tests; the protocol's where null.</param>
+    /// <summary>Creates a gateway for the given cluster configuration.</summary>
+    /// <param name="configuration">The initial cluster configuration.</param>
+    /// <param name="self">
+    /// The index of the member whose coordinator runs in the same actor, or -1 if the gateway belongs to a client.
+    /// </param>
+    /// <param name="client">A random ID that is unique among all gateways. The ID is the first part of each request ID.</param>
+    /// <param name="limits">The capacity limits and timeouts.</param>
+    /// <param name="jitter">The random number generator for retry jitter.</param>
+    /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
     public Gateway(Configuration configuration, int self, ulong client, GatewayLimits limits, Random jitter, Rules? rules = null)
     {
         _rules = rules ?? Rules.Protocol;
@@ -76,26 +96,27 @@ internal sealed class Gateway
         _windows = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new BatchWindow(limits.MaxBatches))];
     }
 
-    /// <summary>What to send, by coordinator.</summary>
+    /// <summary>Gets the requests that are waiting to be sent, indexed by the coordinator's member index.</summary>
     public List<Request>[] Outbox { get; }
 
     public int Pending => _pending.Count;
 
-    /// <summary>Told of each request with its answer, before its caller is.</summary>
+    /// <summary>Gets or sets a callback that receives each request and its result before the caller is notified.</summary>
     public RequestAnswered? Answered { get; set; }
 
     /// <summary>
-    /// Another configuration holds. What is under way keeps its id, its attempt and its floor; what is at a member that has left
-    /// its place goes elsewhere (section 9).
+    /// Switches to a new cluster configuration. Pending requests keep their ID and floor. Requests that were sent to a member
+    /// that has left its slot are retried at another member.
     /// </summary>
-    /// <param name="configuration">Of a later epoch.</param>
+    /// <param name="configuration">The new configuration, which must have a later epoch.</param>
     public void Adopt(Configuration configuration)
     {
         var before = _configuration.Members;
         _configuration = configuration;
         Array.Clear(_ballots);
         Array.Fill(_holders, -1);
-        _quorumLostMs = _nowMs; // until a quorum has adopted it, too
+        // Start the grace period, because requests cannot complete until a quorum has installed the new configuration.
+        _quorumLostMs = _nowMs;
         for (var i = 0; i < _windows.Length; i++)
         {
             _windows[i].Clear();
@@ -108,13 +129,17 @@ internal sealed class Gateway
         }
     }
 
-    /// <summary>What goes to a coordinator now; none while enough is on its way already.</summary>
+    /// <summary>
+    /// Removes and returns the queued requests for a coordinator. Returns an empty array if too many batches to that coordinator
+    /// are already in flight.
+    /// </summary>
     public Request[] Take(int member)
     {
         var requests = Outbox[member];
         if (requests.Count == 0 || !_windows[member].IsOpen)
             return [];
-        // Requests that this node passes on for other gateways are not among these: their answers go to those gateways.
+        // Only this gateway's own requests count for the batch window, because replies to forwarded requests go to the gateways
+        // that issued them.
         var own = requests.FindIndex(r => r.Id.Client == _client);
         if (own >= 0)
             _windows[member].Sent(requests[own].Id.Number, _nowMs);
@@ -123,11 +148,16 @@ internal sealed class Gateway
         return taken;
     }
 
-    /// <summary>The highest version of a shard known to be chosen.</summary>
+    /// <summary>Returns the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
     public EntryVersion Floor(int shard) => _floors[shard];
 
-    /// <summary>Whatever is submitted from now on gets versions above this one, in every shard: rule 2.</summary>
-    /// <param name="floor">Of an epoch that the nodes know, and of a ballot that nobody holds.</param>
+    /// <summary>
+    /// Raises the floor of every shard, so that all requests submitted afterwards receive versions above
+    /// <paramref name="floor"/>.
+    /// </summary>
+    /// <param name="floor">
+    /// The new floor. Its epoch must be known to the nodes, and its ballot must not be held by any coordinator.
+    /// </param>
     public void RaiseFloors(EntryVersion floor)
     {
         for (var shard = 0; shard < _floors.Length; shard++)
@@ -139,7 +169,7 @@ internal sealed class Gateway
         if (WhyBusy() is { } why)
         {
             pending.Complete(
-                OperationResult.Refused(RefusalReason.Busy, $"{why} Nothing was written; try again with fewer at a time.")
+                OperationResult.Refused(RefusalReason.Busy, $"{why} Nothing was written. Retry with fewer concurrent requests.")
             );
             return;
         }
@@ -152,22 +182,22 @@ internal sealed class Gateway
         pending.DeadlineMs = _nowMs + pending.TimeoutMs - pending.WaitedMs;
         if (!_pending.TryAdd(pending.Id, pending))
         {
-            pending.Complete(OperationResult.Unknown("The same request is under way at this node already; its answer tells."));
+            pending.Complete(OperationResult.Unknown("A request with the same ID is already in progress on this node. The result of that request determines the outcome."));
             return;
         }
         _pendingBytes += pending.Operation.BytesHeld;
         Send(pending);
     }
 
-    /// <summary>The caller gives up.</summary>
+    /// <summary>Cancels a pending request. The result is unknown if an attempt may already have been applied.</summary>
     public void Cancel(PendingRequest pending)
     {
         if (_pending.TryGetValue(pending.Id, out var present) && present == pending)
-            GiveUp(pending, RefusalReason.Cancelled, "It was cancelled.");
+            GiveUp(pending, RefusalReason.Cancelled, "The request was cancelled.");
     }
 
-    /// <summary>Answers whatever is under way; nothing may be submitted afterwards.</summary>
-    /// <param name="why">A sentence.</param>
+    /// <summary>Completes all pending requests as refused or unknown. No requests may be submitted afterwards.</summary>
+    /// <param name="why">The human-readable reason, as a complete sentence.</param>
     public void Close(string why)
     {
         foreach (var pending in _pending.Values.ToArray())
@@ -187,7 +217,7 @@ internal sealed class Gateway
             return;
         }
         if (reply.Attempt != pending.Attempt || from != pending.Target)
-            return; // another attempt is under way
+            return; // Ignore the reply, because a newer attempt is in flight.
         switch (reply.Status)
         {
             case ReplyStatus.OtherBallot:
@@ -197,7 +227,8 @@ internal sealed class Gateway
                 AskHolder(pending, from, reply.Ballot);
                 break;
             case ReplyStatus.Deposed:
-                // Attempt 1 runs once, so that is the lowest version that the request was ever given, or will be (rule 2).
+                // The first attempt executes only once, so no attempt of this request can receive a lower version than the
+                // assigned one. The floor can therefore be raised to just below that version.
                 if (pending.Attempt == 1 && !reply.Given.IsNone)
                     pending.Floor = EntryVersion.Max(pending.Floor, reply.Given.Before);
                 NextAttempt(pending, mayHaveRun: true, exhausted: 0);
@@ -215,14 +246,15 @@ internal sealed class Gateway
                 Finish(
                     pending,
                     OperationResult.Unknown(
-                        "An earlier attempt may have been applied and later writes of the key have replaced its trace. "
-                            + "Get the key before you try again."
+                        "The outcome is unknown, because an earlier attempt may have been applied and later writes to the key have evicted its deduplication entry. "
+                            + "Read the key before retrying."
                     )
                 );
                 break;
             default:
                 BackOff(pending);
-                // A large value that came again each time at once would be what keeps its coordinator busy.
+                // Back off exponentially for large values, because resending them immediately would itself keep the coordinator
+                // busy.
                 var isLarge = reply.Status == ReplyStatus.Busy && pending.Operation.BytesHeld > Large;
                 if (isLarge)
                     pending.RetryAtMs += _jitter.Next(_limits.BackoffMs << Math.Min(++pending.Refused, MaxDoublings));
@@ -237,10 +269,13 @@ internal sealed class Gateway
     }
 
     /// <summary>
-    /// The transport's view changed: requests at members that are out of reach, or suspected, go elsewhere at once.
+    /// Updates the sets of reachable and suspected members. Requests that were sent to an unreachable or suspected member are
+    /// immediately retried at another member.
     /// </summary>
-    /// <param name="members">Bit i is member i.</param>
-    /// <param name="suspected">See <see cref="Coordinator.SetReachable"/>.</param>
+    /// <param name="members">The reachable members, as a bit mask in which bit i represents member i.</param>
+    /// <param name="suspected">
+    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
+    /// </param>
     public void SetReachable(uint members, uint suspected = 0)
     {
         var had = _configuration.Votes.IsQuorum(_reachable);
@@ -258,17 +293,19 @@ internal sealed class Gateway
         }
     }
 
-    /// <summary>Time passes: deadlines, and attempts that got no answer.</summary>
+    /// <summary>Advances the clock, fails requests whose deadline has passed, and retries attempts that have timed out.</summary>
     public void OnTick(long nowMs)
     {
         _nowMs = nowMs;
-        _quorumLostMs ??= nowMs; // who begins can't know whether one was there a moment ago, as while members change
+        // Start with the grace period, because a new gateway cannot know whether the quorum was lost only briefly, for example
+        // during a membership change.
+        _quorumLostMs ??= nowMs;
         foreach (var window in _windows)
             window.OnTick(nowMs);
         foreach (var pending in _pending.Values.ToArray())
         {
             if (pending.DeadlineMs <= nowMs)
-                GiveUp(pending, RefusalReason.TimedOut, $"No answer within {pending.TimeoutMs} ms.");
+                GiveUp(pending, RefusalReason.TimedOut, $"No response within {pending.TimeoutMs} ms.");
             else if (pending.RetryAtMs > nowMs)
                 continue;
             else if (pending.Target < 0)
@@ -283,14 +320,15 @@ internal sealed class Gateway
 
     private string? WhyBusy() =>
         _pending.Count >= _limits.MaxPending
-            ? $"{_pending.Count} requests are under way, which is the limit (firecloud.gateway.max-pending)."
+            ? $"The gateway has reached its limit of {_pending.Count} pending requests (firecloud.gateway.max-pending)."
         : _pendingBytes >= _limits.Memory
-            ? $"The requests under way hold {_pendingBytes} bytes; the limit is {_limits.Memory} (firecloud.gateway.memory)."
+            ? $"The pending requests use {_pendingBytes} bytes, but the limit is {_limits.Memory} (firecloud.gateway.memory)."
         : null;
 
     private void OnDone(PendingRequest pending, Reply reply)
     {
-        // Rule 6: a "no" that no record keeps may be overtaken by another attempt that is still under way.
+        // Ignore a failed condition that is not stored in the record if the request was retried, because another attempt may
+        // still succeed (the failed condition rule).
         var isNo = reply.Outcome != Outcome.Applied;
         if (isNo && !pending.Operation.IsGet && !_rules.TakesNo(reply, pending.Attempt))
             return;
@@ -323,16 +361,18 @@ internal sealed class Gateway
         }
         if (pending.Attempt == 1)
         {
-            // Nothing was run under this id yet, so whatever is known to be chosen now lies before it.
+            // No attempt of this request has been executed yet, so every version that is currently known to be chosen precedes
+            // the request.
             pending.Named = _ballots[to, pending.Shard];
             pending.Floor = EntryVersion.Max(_floors[pending.Shard], pending.Least);
         }
         pending.Target = to;
-        // Twice as long after each attempt without an answer: were all shorter than what an answer takes, each would come after
-        // its attempt.
+        // Double the timeout after each attempt without a reply. Otherwise, a slow coordinator's reply would always arrive after
+        // its attempt had been superseded.
         pending.RetryAtMs =
             _nowMs + ((long)_limits.AttemptMs << Math.Min(pending.Unanswered, MaxDoublings)) + _jitter.Next(_limits.BackoffMs);
-        // Whoever does not reach all members may not reach the holder; then the coordinator asked passes the request on.
+        // If some member is unreachable or suspected, the gateway may be unable to follow a redirect to the owner, so the
+        // coordinator must forward the request instead.
         var passOn = _responsive == _configuration.Votes.AllMembers ? RequestMode.Any : RequestMode.PassOn;
         pending.MayOvertake |= passOn != RequestMode.Any;
         var strictly = pending.MayOvertake ? RequestMode.Strictly : RequestMode.Any;
@@ -353,7 +393,8 @@ internal sealed class Gateway
             );
     }
 
-    // A get goes to the own coordinator, which reads at a quorum when it is not the owner; all else to the owner.
+    // Gets are sent to the local coordinator, which performs a quorum read if it does not own the shard. All other operations are
+    // sent to the shard owner.
     private int Choose(PendingRequest pending)
     {
         var usable = _responsive & ~pending.WithoutQuorum;
@@ -367,7 +408,7 @@ internal sealed class Gateway
         return _configuration.Preferred(pending.Shard, usable);
     }
 
-    // The attempt was not run; the same one goes to the member that holds the shard.
+    // Handles a redirect. The attempt was not executed, so the same attempt is sent to the shard owner.
     private void AskHolder(PendingRequest pending, int from, Ballot ballot)
     {
         pending.Mode |= RequestMode.AsOwner;
@@ -400,8 +441,8 @@ internal sealed class Gateway
         Send(pending, next);
     }
 
-    // One coordinator reaches no quorum, or doubts it; another may, over links that this one lacks. Who sees a quorum itself
-    // refuses nothing for want of it.
+    // Handles a coordinator's report that it has no quorum. Another coordinator may still have a quorum, because its network
+    // links differ. A gateway that can reach a quorum itself never refuses a request for lack of a quorum.
     private void NoQuorum(PendingRequest pending, int from, int votes)
     {
         pending.WithoutQuorum |= 1u << from;
@@ -413,8 +454,8 @@ internal sealed class Gateway
             Send(pending, next);
             return;
         }
-        // What may have been run is not given up before its deadline: a quorum that returns can still tell. Members that are only
-        // suspected are heard again, or out of reach, within a moment.
+        // Keep retrying a request that may have been applied until its deadline, because a restored quorum can still determine
+        // the outcome. Also retry while members are only suspected, because they will soon either respond or become unreachable.
         var lastQuorumMs = Math.Max(_quorumLostMs ?? _lastDoneMs, _lastDoneMs);
         if (pending.MayHaveRun || pending.QuorumIsDoubted || seesQuorum || _nowMs - lastQuorumMs < _limits.QuorumGraceMs)
         {
@@ -424,7 +465,7 @@ internal sealed class Gateway
         var needed = _configuration.Votes.Quorum;
         Finish(
             pending,
-            Refuse(pending, RefusalReason.NoQuorum, $"{votes} of {needed} votes needed can be reached from {Name(from)}.") with
+            Refuse(pending, RefusalReason.NoQuorum, $"No quorum: {Name(from)} can reach only {votes} of the {needed} required votes.") with
             {
                 VotesReachable = votes,
                 VotesNeeded = needed,
@@ -436,14 +477,15 @@ internal sealed class Gateway
     {
         var needed = _configuration.Votes.Quorum;
         var what =
-            $"Disks are full: members with only {votes} of {needed} votes needed have room for new values. "
-            + "Gets and deletes go on. Free space; firecloud status names the disks.";
+            $"Disks are full: the members with free space have only {votes} of the {needed} required votes. "
+            + "Gets and deletes still work. Run 'firecloud status' to find the full disks, and free some space.";
         Finish(pending, Refuse(pending, RefusalReason.DiskFull, what) with { VotesReachable = votes, VotesNeeded = needed });
     }
 
     private void NobodyToAsk(PendingRequest pending)
     {
-        // Everybody was asked in vain; a quorum may return at any of them, so the next round begins with all again.
+        // Every coordinator has reported that it has no quorum. Clear that list, because any of them may regain a quorum before
+        // the next retry.
         pending.WithoutQuorum = 0;
         if (_self < 0)
         {
@@ -454,7 +496,7 @@ internal sealed class Gateway
         NoQuorum(pending, _self, _configuration.Votes.Of(_reachable));
     }
 
-    // After a while everybody is asked again: who reached no quorum then may reach one now.
+    // Schedules a retry in which all coordinators are candidates again, because they may have regained a quorum by then.
     private void BackOff(PendingRequest pending)
     {
         pending.Target = -1;
@@ -472,9 +514,9 @@ internal sealed class Gateway
     private static OperationResult Refuse(PendingRequest pending, RefusalReason reason, string what) =>
         pending.MayHaveRun
             ? OperationResult.Unknown(
-                $"{what} An earlier attempt may have been applied, or may yet be. Get the key before you try again."
+                $"{what} An earlier attempt may have been applied or may still be applied. Read the key before retrying."
             )
-            : OperationResult.Refused(reason, $"{what} Nothing was written; it is safe to try again.");
+            : OperationResult.Refused(reason, $"{what} Nothing was written, so it is safe to retry.");
 
     private void Finish(PendingRequest pending, in OperationResult result)
     {

@@ -2,46 +2,51 @@ using System.Runtime.CompilerServices;
 
 namespace Firecloud.Protocol;
 
-/// <summary>A node's gateway, for clients in the same process.</summary>
+/// <summary>Provides access to a node's gateway for clients that run in the same process.</summary>
 internal interface ILocalGateway
 {
-    /// <summary>The node's own address.</summary>
+    /// <summary>Gets the address of the local node.</summary>
     Member Address { get; }
 
-    /// <summary>The current members of the cluster.</summary>
+    /// <summary>Gets the current cluster configuration.</summary>
     Configuration Configuration { get; }
 
-    /// <summary>Longest key and value.</summary>
+    /// <summary>Gets the maximum key and value sizes.</summary>
     SizeLimits Limits { get; }
 
-    /// <summary>Takes a request. Never blocks; the answer comes through the request itself.</summary>
-    /// <param name="request">The request.</param>
+    /// <summary>
+    /// Submits a request without blocking. The result is delivered through <see cref="PendingRequest.Complete"/>.
+    /// </summary>
+    /// <param name="request">The request to execute.</param>
     void Submit(PendingRequest request);
 
-    /// <summary>Takes several requests, as one message.</summary>
-    /// <param name="requests">Not to be changed afterwards.</param>
+    /// <summary>Submits several requests in one actor message.</summary>
+    /// <param name="requests">The requests to execute. The caller must not modify the list afterwards.</param>
     void Submit(IReadOnlyList<PendingRequest> requests);
 
-    /// <summary>Gives a request up.</summary>
-    /// <param name="request">A request that was submitted here.</param>
+    /// <summary>Cancels a pending request.</summary>
+    /// <param name="request">A request that was submitted to this gateway.</param>
     void Cancel(PendingRequest request);
 
-    /// <summary>Requests taken from now on get versions above this one (protocol.md section 6, rule 2).</summary>
-    /// <param name="floor">The version.</param>
+    /// <summary>Ensures that all requests submitted afterwards receive versions above <paramref name="floor"/>.</summary>
+    /// <param name="floor">The exclusive lower bound for new versions.</param>
     void RaiseFloors(EntryVersion floor);
 }
 
-/// <summary>The nodes of this process, by what they run in: clients find them without knowing how a node is built.</summary>
+/// <summary>
+/// A registry of the gateways in this process, keyed by the hosting ActorSystem. In-process clients use the registry to find a
+/// node without depending on its implementation.
+/// </summary>
 internal static class LocalGateways
 {
     private static readonly ConditionalWeakTable<object, ILocalGateway> Nodes = [];
 
-    /// <summary>Names a node.</summary>
-    /// <param name="host">What it runs in: its ActorSystem. It is not kept alive by this.</param>
-    /// <param name="gateway">Its gateway.</param>
+    /// <summary>Registers the gateway of a node.</summary>
+    /// <param name="host">The ActorSystem that hosts the node. The registry references it only weakly.</param>
+    /// <param name="gateway">The gateway of the node.</param>
     public static void Add(object host, ILocalGateway gateway) => Nodes.AddOrUpdate(host, gateway);
 
-    /// <summary>The node that runs there; null for none.</summary>
-    /// <param name="host">What it runs in.</param>
+    /// <summary>Returns the gateway that is registered for a host, or null if there is none.</summary>
+    /// <param name="host">The ActorSystem that hosts the node.</param>
     public static ILocalGateway? Find(object host) => Nodes.TryGetValue(host, out var gateway) ? gateway : null;
 }

@@ -1,14 +1,14 @@
 namespace Firecloud.Protocol;
 
-/// <summary>A request whose answer is a task.</summary>
-/// <param name="key">The key.</param>
-/// <param name="operation">What to do.</param>
-/// <param name="timeoutMs">Time to answer, in milliseconds.</param>
+/// <summary>A pending request that exposes its result as a task.</summary>
+/// <param name="key">The key to operate on.</param>
+/// <param name="operation">The operation to execute.</param>
+/// <param name="timeoutMs">The request timeout, in milliseconds.</param>
 internal sealed class PendingCall(Key key, Operation operation, int timeoutMs) : PendingRequest(key, operation, timeoutMs)
 {
     private readonly TaskCompletionSource<OperationResult> _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Completes with the answer; never fails.</summary>
+    /// <summary>Gets a task that completes with the result of the request. The task never faults.</summary>
     public Task<OperationResult> Task => _done.Task;
 
     /// <inheritdoc/>

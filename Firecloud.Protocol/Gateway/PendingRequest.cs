@@ -2,28 +2,33 @@ using System.Runtime.CompilerServices;
 
 namespace Firecloud.Protocol;
 
-/// <summary>A request that a gateway has taken and not yet answered. The edges derive from it to get the answer.</summary>
-/// <param name="key">The key.</param>
-/// <param name="operation">What to do.</param>
-/// <param name="timeoutMs">Time to answer, in milliseconds; then it is refused or unknown.</param>
+/// <summary>
+/// A request that has been submitted to a gateway and has not completed yet. Front ends derive from this class to receive the
+/// result.
+/// </summary>
+/// <param name="key">The key to operate on.</param>
+/// <param name="operation">The operation to execute.</param>
+/// <param name="timeoutMs">
+/// The request timeout, in milliseconds. After the timeout, the request completes as refused or unknown.
+/// </param>
 public abstract class PendingRequest(Key key, Operation operation, int timeoutMs)
 {
-    // Few have these, and they are large.
+    // These large structs are boxed to keep the object small, because few requests use them.
     private readonly StrongBox<(RequestId, EntryVersion)>? _repeated;
     private readonly StrongBox<EntryVersion>? _least;
 
-    /// <summary>The key.</summary>
+    /// <summary>Gets the key to operate on.</summary>
     public Key Key { get; } = key;
 
-    /// <summary>What to do; not changed once it is submitted.</summary>
+    /// <summary>Gets the operation to execute. The operation does not change after the request has been submitted.</summary>
     public Operation Operation { get; internal set; } = operation;
 
-    /// <summary>Time to answer, in milliseconds.</summary>
+    /// <summary>Gets the request timeout, in milliseconds.</summary>
     public int TimeoutMs { get; } = timeoutMs;
 
     /// <summary>
-    /// The ID and the original floor of a request that other gateways may have tried before (kv739). A refusal of such a
-    /// request covers only the attempts of this gateway.
+    /// Gets the ID and the original floor of a request that other gateways may already have attempted, or null for a new request.
+    /// The kv739 API uses this property. A refusal of such a request covers only the attempts of this gateway.
     /// </summary>
     public (RequestId Id, EntryVersion Floor)? Repeated
     {
@@ -31,10 +36,13 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
         init => _repeated = value is { } known ? new(known) : null;
     }
 
-    /// <summary>See <see cref="Request.TraceParent"/>.</summary>
+    /// <summary>Gets or sets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
     internal string? TraceParent { get; set; }
 
-    /// <summary>It is run under a ballot of this version's epoch or a later one, and writes above it.</summary>
+    /// <summary>
+    /// Gets the minimum floor of the request. The request executes in this version's epoch or a later one, and any write receives
+    /// a higher version.
+    /// </summary>
     internal EntryVersion Least
     {
         get => _least?.Value ?? EntryVersion.None;
@@ -53,36 +61,58 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
 
     internal RequestMode Mode { get; set; }
 
-    /// <summary>The member asked; -1 while it waits to be sent again.</summary>
+    /// <summary>
+    /// Gets or sets the index of the member that received the current attempt, or -1 while the request waits for a retry.
+    /// </summary>
     internal int Target { get; set; } = -1;
 
-    /// <summary>Attempts to which no answer came in time.</summary>
+    /// <summary>Gets or sets the number of attempts that timed out.</summary>
     internal int Unanswered { get; set; }
 
-    /// <summary>How often it came to a coordinator that had no room for it.</summary>
+    /// <summary>
+    /// Gets or sets the number of times that a busy coordinator rejected the request. Only rejections of large requests are
+    /// counted.
+    /// </summary>
     internal int Refused { get; set; }
 
-    /// <summary>Holders named one after the other in this attempt.</summary>
+    /// <summary>Gets or sets the number of redirects that the current attempt has followed.</summary>
     internal int Hops { get; set; }
 
-    /// <summary>An attempt may have been passed on, so that attempts may overtake each other.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether an attempt may have been forwarded, in which case attempts can arrive out of
+    /// order.
+    /// </summary>
     internal bool MayOvertake { get; set; }
 
-    /// <summary>Members that said in this attempt that they reach no quorum.</summary>
+    /// <summary>
+    /// Gets or sets the bit mask of the coordinators that have reported during the current attempt that they have no quorum.
+    /// </summary>
     internal uint WithoutQuorum { get; set; }
 
-    /// <summary>One of them does reach a quorum, but members of it have been silent for a while.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether a coordinator reported no quorum only because some reachable members are
+    /// suspected.
+    /// </summary>
     internal bool QuorumIsDoubted { get; set; }
 
-    /// <summary>An earlier attempt may have been run, so a refusal of this one is not the whole truth.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether an earlier attempt may have been applied. If so, a failure must be reported as
+    /// unknown instead of refused.
+    /// </summary>
     internal bool MayHaveRun { get; set; }
 
     internal long DeadlineMs { get; set; }
 
-    /// <summary>When this node took it, by <see cref="System.Diagnostics.Stopwatch.GetTimestamp"/>.</summary>
+    /// <summary>
+    /// Gets or sets the time at which this node received the request, as a
+    /// <see cref="System.Diagnostics.Stopwatch.GetTimestamp"/> value.
+    /// </summary>
     internal long TakenAt { get; set; }
 
-    /// <summary>Milliseconds that it waited before it came to the gateway; they are part of its time.</summary>
+    /// <summary>
+    /// Gets or sets the time that the request spent queued before it reached the gateway, in milliseconds. This time counts
+    /// towards the timeout.
+    /// </summary>
     internal long WaitedMs { get; set; }
 
     internal long RetryAtMs { get; set; }
@@ -94,7 +124,10 @@ public abstract class PendingRequest(Key key, Operation operation, int timeoutMs
     /// <summary>Called by the gateway before it refuses the request, because no attempt was or will be applied.</summary>
     internal virtual void MarkNotApplied() { }
 
-    /// <summary>Gives the answer, once. Called on the driver's thread: must not block or throw.</summary>
-    /// <param name="result">The answer.</param>
+    /// <summary>
+    /// Delivers the result. The gateway calls this method once, on the thread of the hosting actor, so the implementation must
+    /// not block or throw.
+    /// </summary>
+    /// <param name="result">The result of the request.</param>
     public abstract void Complete(in OperationResult result);
 }

@@ -1,40 +1,46 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// How many batches may be on their way to one receiver, or to all replicas, before more waits for an answer and then goes
-/// together. A busy node sends few large batches instead of many small ones, and an idle one sends at once, without a timer
-/// (Nagle's idea of RFC 896, with answers for acknowledgements). It steers only: whatever waits counts as delayed by the network.
+/// Limits the number of unacknowledged batches that are in flight to one receiver or to all replicas. While the window is full,
+/// new items accumulate and are later sent as one batch. A busy node therefore sends few large batches, and an idle node sends
+/// immediately without a timer.   This is Nagle's algorithm (RFC 896), with responses serving as acknowledgements. Safety does
+/// not depend on the window, because waiting is equivalent to network delay.
 /// </summary>
-/// <param name="most">Batches on their way, at least 1.</param>
+/// <param name="most">The maximum number of batches in flight. Must be at least 1.</param>
 internal sealed class BatchWindow(int most)
 {
-    /// <summary>An answer that takes longer holds nothing up: its receiver may be gone.</summary>
+    /// <summary>
+    /// The time after which an unacknowledged batch stops counting towards the limit, because its receiver may have failed.
+    /// </summary>
     private const int StaleAfterMs = 100;
 
     private readonly Queue<(ulong First, long SentMs)> _underWay = new();
 
-    /// <summary>A batch may go.</summary>
+    /// <summary>Gets a value indicating whether another batch may be sent.</summary>
     public bool IsOpen => _underWay.Count < most;
 
-    /// <summary>A batch goes.</summary>
-    /// <param name="first">The lowest number in it. Numbers grow.</param>
-    /// <param name="nowMs">When.</param>
+    /// <summary>Records that a batch was sent.</summary>
+    /// <param name="first">The lowest item number in the batch. Item numbers increase from batch to batch.</param>
+    /// <param name="nowMs">The current time, in milliseconds.</param>
     public void Sent(ulong first, long nowMs) => _underWay.Enqueue((first, nowMs));
 
-    /// <summary>One of a batch was answered: it has arrived, and those before it have, or are lost.</summary>
+    /// <summary>
+    /// Records a response to the item with the given number. The response acknowledges the item's batch and all earlier batches,
+    /// which have either arrived or been lost.
+    /// </summary>
     public void Answered(ulong number)
     {
         while (_underWay.TryPeek(out var oldest) && oldest.First <= number)
             _underWay.Dequeue();
     }
 
-    /// <summary>Time passes.</summary>
+    /// <summary>Removes the batches that have been unacknowledged for longer than <see cref="StaleAfterMs"/>.</summary>
     public void OnTick(long nowMs)
     {
         while (_underWay.TryPeek(out var oldest) && oldest.SentMs <= nowMs - StaleAfterMs)
             _underWay.Dequeue();
     }
 
-    /// <summary>Whoever was asked may be gone: nothing waits for it.</summary>
+    /// <summary>Discards all in-flight batches, so that the sender does not wait for a receiver that may have failed.</summary>
     public void Clear() => _underWay.Clear();
 }

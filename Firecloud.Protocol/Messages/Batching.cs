@@ -1,9 +1,11 @@
 namespace Firecloud.Protocol;
 
-/// <summary>Cuts batches into parts of about one size, so that no frame gets too large for the transport to carry well.</summary>
+/// <summary>
+/// Splits batches into parts of a bounded size, so that no frame is too large for the transport to deliver efficiently.
+/// </summary>
 internal static class Batching
 {
-    // Numbers, ballots and the like around the key and the value of one item.
+    // The estimated size of an item without its key and value (numbers, ballots and similar fields), in bytes.
     private const int Overhead = 96;
 
     public static IEnumerable<ReplicaRequest> Cut(ReplicaRequest request, int size) =>
@@ -19,7 +21,8 @@ internal static class Batching
         Cut(replies, size, r => r.Value?.Length ?? 0);
 
     /// <summary>
-    /// Answers to several batches of one coordinator go back as one; a restart of it in between keeps them apart.
+    /// Merges consecutive responses to the same coordinator into one response. Responses with different boot IDs stay separate,
+    /// because the coordinator restarted between the requests.
     /// </summary>
     public static IEnumerable<ReplicaAnswer> Merged(IReadOnlyList<ReplicaAnswer> answers)
     {
@@ -46,7 +49,7 @@ internal static class Batching
         }
     }
 
-    /// <summary>About how many bytes a key and its record take in a frame.</summary>
+    /// <summary>Returns the approximate encoded size of a key and its record, in bytes.</summary>
     public static int SizeOf(Key key, Record record) => key.Length + SizeOf(record) + Overhead;
 
     private static int SizeOf(Record? record) =>

@@ -1,71 +1,82 @@
-// CatchUpMessages.cs - between replicas: a replica compares hash trees with another and takes what it lacks (protocol.md
-// section 8); and what it asks of an owner. Plain data; Wire/ turns it into bytes. Append only.
+// Anti-entropy messages. A replica compares its Merkle trees with those of another replica, fetches the records that it lacks,
+// and asks shard owners to rewrite records that it cannot copy (see "Anti-entropy" in docs/protocol.md).
+//
+// The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
 namespace Firecloud.Protocol;
 
-/// <summary>"Where do we differ?" - all shards' hashes.</summary>
-/// <param name="From">The replica that asks.</param>
-/// <param name="Nonce">Of this comparison; the answers carry it back.</param>
-/// <param name="Hashes">By shard.</param>
+/// <summary>Starts an anti-entropy comparison by sending the Merkle root hashes of all shards to another replica.</summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="Nonce">The ID of this comparison, which the responses echo.</param>
+/// <param name="Hashes">The Merkle root hashes, indexed by shard.</param>
 internal sealed record TreeQuestion(int From, ulong Nonce, IReadOnlyList<ulong> Hashes);
 
-/// <summary>The leaves of one shard.</summary>
-/// <param name="Shard">The shard.</param>
-/// <param name="Hashes">By leaf.</param>
+/// <summary>The leaf hashes of one shard's Merkle tree.</summary>
+/// <param name="Shard">The shard index.</param>
+/// <param name="Hashes">The hashes, indexed by leaf.</param>
 internal readonly record struct ShardLeaves(int Shard, IReadOnlyList<ulong> Hashes);
 
-/// <summary>How many shards differ, and the leaves of some of them.</summary>
-/// <param name="From">The answerer.</param>
-/// <param name="Nonce">From the question.</param>
-/// <param name="Differing">Shards whose hashes differ.</param>
-/// <param name="Shards">The leaves of at most a few of them.</param>
+/// <summary>Reports how many shards differ between two replicas, and contains the leaf hashes of some of those shards.</summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Differing">The number of shards whose root hashes differ.</param>
+/// <param name="Shards">The leaf hashes of a limited number of the differing shards.</param>
 internal sealed record TreeAnswer(int From, ulong Nonce, int Differing, IReadOnlyList<ShardLeaves> Shards);
 
-/// <summary>"Which versions do you have in these leaves?"</summary>
-/// <param name="From">The replica that asks.</param>
-/// <param name="Nonce">Of this comparison.</param>
-/// <param name="Leaves">Shard and leaf.</param>
+/// <summary>Requests the keys and versions that a replica stores in the given Merkle tree leaves.</summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="Nonce">The ID of the anti-entropy comparison.</param>
+/// <param name="Leaves">The requested leaves, as pairs of shard index and leaf index.</param>
 internal sealed record VersionsQuestion(int From, ulong Nonce, IReadOnlyList<(int Shard, int Leaf)> Leaves);
 
-/// <summary>A key's version and the digest over version and value.</summary>
-/// <param name="Key">The key.</param>
-/// <param name="Version">Its version.</param>
-/// <param name="Digest">Equal where version and value are.</param>
+/// <summary>A key with the version and the digest of its record.</summary>
+/// <param name="Key">The key of the record.</param>
+/// <param name="Version">The version of the record.</param>
+/// <param name="Digest">A hash of the record's version and value.</param>
 internal readonly record struct KeyVersion(Key Key, EntryVersion Version, ulong Digest);
 
 /// <summary>
-/// The versions in some of the leaves asked for: as many leaves as fit, and of one that is too large the next part.
+/// Contains the versions of as many requested leaves as fit into one message. A leaf that is too large for one message is
+/// returned in parts.
 /// </summary>
-/// <param name="From">The answerer.</param>
-/// <param name="Nonce">From the question.</param>
-/// <param name="Versions">The keys held.</param>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Versions">The stored keys with their versions.</param>
 internal sealed record VersionsAnswer(int From, ulong Nonce, IReadOnlyList<KeyVersion> Versions);
 
-/// <summary>"Send me these."</summary>
-/// <param name="From">The replica that asks.</param>
-/// <param name="Nonce">Of this comparison.</param>
-/// <param name="Keys">The keys.</param>
+/// <summary>Requests the records of the given keys from another replica.</summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="Nonce">The ID of the anti-entropy comparison.</param>
+/// <param name="Keys">The keys whose records are requested.</param>
 internal sealed record RecordsQuestion(int From, ulong Nonce, IReadOnlyList<Key> Keys);
 
-/// <summary>Some of the records asked for, as many as fit.</summary>
-/// <param name="From">The answerer.</param>
-/// <param name="Nonce">From the question.</param>
-/// <param name="Records">The records; whoever takes them has heard of them, no more.</param>
+/// <summary>Contains as many of the requested records as fit into one message.</summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Records">
+/// The requested records. The receiver marks them as unaccepted, because they did not arrive in an Accept request.
+/// </param>
 internal sealed record RecordsAnswer(int From, ulong Nonce, IReadOnlyList<KeyedRecord> Records);
 
-/// <summary>A replica to an owner: write the newest record of these keys again.</summary>
-/// <param name="From">The replica.</param>
-/// <param name="TooOld">Keys that it lacks and may not take, because their version is not above its dropped one.</param>
-/// <param name="Tombstones">Keys that it still holds as deleted, though every member could have accepted that by now.</param>
+/// <summary>
+/// Asks a shard owner to rewrite the latest record of each listed key under a new version. Replicas send this request.
+/// </summary>
+/// <param name="From">The member index of the requesting replica.</param>
+/// <param name="TooOld">
+/// The keys that the replica lacks but cannot copy, because their versions are not above its purge watermark.
+/// </param>
+/// <param name="Tombstones">
+/// The keys whose tombstones the replica still stores, although they are old enough to have been purged.
+/// </param>
 internal sealed record RefreshRequest(int From, IReadOnlyList<Key> TooOld, IReadOnlyList<Key> Tombstones)
 {
     /// <summary>
-    /// Keys that it still holds with a value that has expired for a while by its own clock; the owner's clock judges (section
-    /// 11).
+    /// Gets the keys whose values expired some time ago according to the replica's clock. The owner checks each expiration
+    /// against its own clock.
     /// </summary>
     public IReadOnlyList<Key> Expired { get; init; } = [];
 
-    /// <summary>Its parts, each with the keys of one owner; keys without an owner in reach are left out.</summary>
-    /// <param name="ownerOf">A key's owner, or -1.</param>
+    /// <summary>Splits the request into one request per shard owner. Keys without a reachable owner are omitted.</summary>
+    /// <param name="ownerOf">A function that returns the member index of a key's owner, or -1 if no owner is reachable.</param>
     internal IEnumerable<(int Owner, RefreshRequest Request)> ByOwner(Func<Key, int> ownerOf)
     {
         foreach (var owner in TooOld.Concat(Tombstones).Concat(Expired).Select(ownerOf).Where(o => o >= 0).Distinct())

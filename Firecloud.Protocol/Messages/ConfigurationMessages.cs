@@ -1,12 +1,14 @@
-// ConfigurationMessages.cs - how a new configuration comes around (protocol.md section 9). These are taken in any epoch; of all
-// others Epochs says which are. Plain data; Wire/ turns it into bytes. Append only.
+// Messages that distribute a new cluster configuration (see "Reconfiguration" in docs/protocol.md). Unlike most messages between
+// members, they are accepted in any epoch.
+//
+// The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
 namespace Firecloud.Protocol;
 
-/// <summary>"Yours is older than this": what the cluster has decided last, as far as the sender knows.</summary>
-/// <param name="Record">A record that was chosen, not one that was merely accepted.</param>
+/// <summary>Sends the latest configuration that the sender knows to a member whose configuration is outdated.</summary>
+/// <param name="Record">The configuration record. The record must have been chosen by a quorum, not merely accepted.</param>
 internal sealed record ConfigurationNews(ConfigurationRecord Record);
 
-/// <summary>"Mine is older than yours; send me the newest."</summary>
-/// <param name="Epoch">The asker's.</param>
-/// <param name="Revision">Of its record.</param>
+/// <summary>Requests the latest configuration from a member that is known to have a newer one.</summary>
+/// <param name="Epoch">The epoch of the requester's configuration.</param>
+/// <param name="Revision">The revision of the requester's configuration record.</param>
 internal sealed record ConfigurationQuestion(uint Epoch, uint Revision);

@@ -1,21 +1,23 @@
-// DriverMessages.cs - what an actor that drives state machines is told by its callers, and tells itself.
+// Local messages for the actors that host the protocol state machines. These messages are never sent over the network.
 namespace Firecloud.Protocol;
 
-/// <summary>To an actor that drives a gateway: the caller of a request gives up.</summary>
-/// <param name="Pending">The request.</param>
+/// <summary>Instructs the actor that hosts a gateway to cancel a request.</summary>
+/// <param name="Pending">The request to cancel.</param>
 internal sealed record CancelRequest(PendingRequest Pending);
 
-/// <summary>To an actor that drives a gateway: requests taken from now on get versions above this one.</summary>
-/// <param name="Floor">The version.</param>
+/// <summary>
+/// Instructs the actor that hosts a gateway to raise all floors, so that later requests receive higher versions.
+/// </summary>
+/// <param name="Floor">The exclusive lower bound for new versions.</param>
 internal sealed record RaiseFloors(EntryVersion Floor);
 
-/// <summary>To a driver itself: send what the batch of inputs before this produced.</summary>
+/// <summary>A message that an actor sends to itself to flush the output that the preceding batch of messages produced.</summary>
 internal sealed class Flush
 {
     public static readonly Flush Instance = new();
 }
 
-/// <summary>To a driver itself: time passes.</summary>
+/// <summary>A timer message that makes an actor advance the clocks of its state machines.</summary>
 internal sealed class Tick
 {
     public static readonly Tick Instance = new();

@@ -1,37 +1,45 @@
 namespace Firecloud.Protocol;
 
-/// <summary>"Here I am": a member to another, until the cluster is formed and after.</summary>
+/// <summary>A heartbeat that each member sends to the other members, both during and after cluster bootstrap.</summary>
 /// <param name="From">The sender's member index.</param>
-/// <param name="Memory">Which memory its store holds, also the nonce that a <see cref="Welcome"/> carries back.</param>
-/// <param name="Fingerprint">Hash of members, votes and shards: nodes with other settings don't fit.</param>
+/// <param name="Memory">
+/// The ID of the sender's store. The ID also serves as the nonce that the <see cref="Welcome"/> echoes.
+/// </param>
+/// <param name="Fingerprint">
+/// A hash of the members, votes and shard count, which detects nodes with incompatible settings.
+/// </param>
 internal sealed record Hello(int From, ulong Memory, ulong Fingerprint)
 {
-    /// <summary>The newest synced batch of each member's store that the sender knows of, by member index.</summary>
+    /// <summary>Gets the latest synced batch of each member's store that the sender knows of, indexed by member.</summary>
     public IReadOnlyList<MemoryMark> Marks { get; init; } = [];
 }
 
-/// <summary>How far a member's memory went.</summary>
-/// <param name="Memory">Which memory; 0 while none is known.</param>
-/// <param name="Batch">Number of the newest batch that it has synced: more than that is never told, so no memory has
-/// less.</param>
+/// <summary>Identifies the latest write batch that a member's store is known to have synced.</summary>
+/// <param name="Memory">The ID of the store, or 0 if the store is unknown.</param>
+/// <param name="Batch">
+/// The number of the latest synced batch. A batch number is published only after the sync, so a store with a lower number is
+/// stale.
+/// </param>
 internal readonly record struct MemoryMark(ulong Memory, ulong Batch)
 {
     /// <summary>
-    /// The batch of a memory that two processes used at one time: above all others, so that no copy counts as the newest.
+    /// The batch number that marks a store that two processes have used concurrently. The value exceeds every real batch number,
+    /// so that both copies are detected as stale.
     /// </summary>
     public const ulong Shared = ulong.MaxValue;
 }
 
-/// <summary>The answer to <see cref="Hello"/>.</summary>
-/// <param name="From">The answerer's member index.</param>
-/// <param name="Memory">Which memory its store holds.</param>
-/// <param name="HelloMemory">The memory in the hello.</param>
-/// <param name="Fingerprint">Hash of its members, votes and shards.</param>
-/// <param name="ClusterId">The cluster it belongs to; 0 while it belongs to none.</param>
-/// <param name="Founders">The memories with which the cluster was founded, by member; empty while <see cref="ClusterId"/> is
-/// 0.</param>
-/// <param name="Votes">True when the answerer votes; false while it is starting or recovering.</param>
-/// <param name="Full">True when its disk has no room for new values.</param>
+/// <summary>The response to a <see cref="Hello"/>.</summary>
+/// <param name="From">The responder's member index.</param>
+/// <param name="Memory">The ID of the responder's store.</param>
+/// <param name="HelloMemory">The store ID from the heartbeat that this message responds to.</param>
+/// <param name="Fingerprint">A hash of the responder's members, votes and shard count.</param>
+/// <param name="ClusterId">The ID of the responder's cluster, or 0 if the responder has not joined a cluster.</param>
+/// <param name="Founders">
+/// The IDs of the stores with which the cluster was bootstrapped, indexed by member. Empty while <see cref="ClusterId"/> is 0.
+/// </param>
+/// <param name="Votes">True if the responder can vote, or false while it is starting or recovering.</param>
+/// <param name="Full">True if the responder's disk has no space for new values.</param>
 internal sealed record Welcome(
     int From,
     ulong Memory,
@@ -44,15 +52,16 @@ internal sealed record Welcome(
 )
 {
     /// <summary>
-    /// The newest batch of the store <see cref="HelloMemory"/> that the responder knows of, or 0 if it knows of none.
+    /// Gets the latest batch number of the store <see cref="HelloMemory"/> that the responder knows of, or 0 if it knows of none.
     /// </summary>
     public ulong NewestBatch { get; init; }
 
-    /// <summary>The requester's incarnation number as the responder knows it (see <see cref="Lives"/>).</summary>
+    /// <summary>Gets the requester's incarnation number as the responder knows it (see <see cref="Lives"/>).</summary>
     public long Life { get; init; }
 
     /// <summary>
-    /// True when the answerer had a memory and lost it: no cluster is founded with it unless the operator says so.
+    /// Gets a value indicating whether the responder's store replaces a store that was lost. Such a member takes part in a
+    /// cluster bootstrap only on an explicit operator command.
     /// </summary>
     public bool ReplacesLost { get; init; }
 }

@@ -1,15 +1,18 @@
-// GatewayMessages.cs - what a gateway and a coordinator say to each other (protocol.md section 6), batched. Plain data; Wire/
-// turns it into bytes. Append only: the numbers are on the wire.
+// Messages between gateways and coordinators (see "At-most-once execution" in docs/protocol.md).
+//
+// The encoders are in Wire/. Fields and enum values may only be appended, because they are part of the wire format.
 namespace Firecloud.Protocol;
 
-/// <summary>One attempt at one client's request.</summary>
-/// <param name="Id">Kept through every attempt.</param>
-/// <param name="Key">The key.</param>
-/// <param name="Operation">What to do.</param>
-/// <param name="Attempt">From 1. A request that others may have tried before begins at 2.</param>
-/// <param name="Named">The ballot that attempt 1 was last sent to; none if not known.</param>
-/// <param name="Floor">The highest version of the shard known to be chosen before attempt 1.</param>
-/// <param name="Mode">How the coordinator may answer.</param>
+/// <summary>One attempt of a client request, which a gateway sends to a coordinator.</summary>
+/// <param name="Id">The request ID, which is the same in every attempt.</param>
+/// <param name="Key">The key to operate on.</param>
+/// <param name="Operation">The operation to execute.</param>
+/// <param name="Attempt">
+/// The attempt number, starting at 1. A request that another gateway may already have attempted starts at 2.
+/// </param>
+/// <param name="Named">The ballot under which the first attempt was last sent, or none if the gateway knew no ballot.</param>
+/// <param name="Floor">The highest version of the shard that the gateway knew to be chosen before the first attempt.</param>
+/// <param name="Mode">The flags that control how the coordinator may handle the request.</param>
 internal sealed record Request(
     RequestId Id,
     Key Key,
@@ -20,157 +23,197 @@ internal sealed record Request(
     RequestMode Mode
 )
 {
-    /// <summary>The caller's activity, as W3C's Trace Context writes it; null for none.</summary>
+    /// <summary>Gets the W3C traceparent value of the caller's activity, or null if the request is not traced.</summary>
     public string? TraceParent { get; init; }
 
-    /// <summary>Not on the wire: why a request that was read can't be run, for people; null where it can.</summary>
+    /// <summary>
+    /// Gets the human-readable reason why the decoded request cannot be executed, or null if the request is valid. This property
+    /// is not serialized.
+    /// </summary>
     public string? Invalid { get; init; }
 }
 
-/// <summary>How a coordinator may answer a request.</summary>
+/// <summary>Specifies how a coordinator may handle a request.</summary>
 [Flags]
 internal enum RequestMode : byte
 {
-    /// <summary>A get may be answered by a quorum Read; another holder may be named.</summary>
+    /// <summary>The coordinator may serve a get with a quorum read, and may redirect the request to the shard owner.</summary>
     Any = 0,
 
-    /// <summary>A quorum Read did not decide: run it as owner, or name the holder.</summary>
+    /// <summary>
+    /// The coordinator must execute the request as the shard owner or redirect it, because a quorum read was inconclusive.
+    /// </summary>
     AsOwner = 1,
 
-    /// <summary>The holder is out of everybody's reach: take the shard over.</summary>
+    /// <summary>The coordinator must take over the shard, because the current owner is unreachable.</summary>
     MustOwn = 2,
 
-    /// <summary>The gateway may not reach the holder: pass the request on instead of naming it.</summary>
+    /// <summary>
+    /// The coordinator must forward the request instead of redirecting it, because the gateway may be unable to reach the shard
+    /// owner.
+    /// </summary>
     PassOn = 4,
 
     /// <summary>
-    /// Earlier attempts may have come another way, so the order in which they arrive is not known: a ballot strictly above the
-    /// named one is needed (rule 2).
+    /// The request must execute under a ballot strictly higher than that of the first attempt, because attempts may have taken
+    /// different routes and can arrive out of order.
     /// </summary>
     Strictly = 8,
 }
 
-/// <summary>What a coordinator answers.</summary>
+/// <summary>The status of a coordinator's reply to a request.</summary>
 internal enum ReplyStatus : byte
 {
-    /// <summary>Decided; the result is in the reply.</summary>
+    /// <summary>The request was decided, and the reply contains the result.</summary>
     Done = 1,
 
-    /// <summary>Not run: attempt 1 named another ballot than the one in the reply (rule 1).</summary>
+    /// <summary>
+    /// The request was not executed, because the first attempt specified a ballot other than the coordinator's. The reply
+    /// contains the coordinator's ballot.
+    /// </summary>
     OtherBallot = 2,
 
-    /// <summary>Not run: the member that holds the ballot in the reply is to be asked.</summary>
+    /// <summary>
+    /// The request was not executed. The gateway should send it to the member that holds the ballot in the reply.
+    /// </summary>
     AskHolder = 3,
 
-    /// <summary>The ballot was lost while the request was under way: it may have been run.</summary>
+    /// <summary>The coordinator lost its ballot while the request was in flight, so the request may have been applied.</summary>
     Deposed = 4,
 
-    /// <summary>It may have been run by an earlier attempt, and nobody can know any more (rule 5).</summary>
+    /// <summary>
+    /// An earlier attempt may have been applied, but the deduplication list no longer covers it, so the outcome cannot be
+    /// determined.
+    /// </summary>
     Unknown = 5,
 
-    /// <summary>Not run: the coordinator cannot reach a quorum.</summary>
+    /// <summary>The request was not executed, because the coordinator cannot reach a quorum.</summary>
     NoQuorum = 6,
 
-    /// <summary>Not run: the coordinator's queue is full.</summary>
+    /// <summary>The request was not executed, because the coordinator is overloaded.</summary>
     Busy = 7,
 
-    /// <summary>Not run: the coordinator is not part of a formed cluster, or does not know the epoch named.</summary>
+    /// <summary>
+    /// The request was not executed, because the coordinator has not joined a cluster or does not know the request's epoch.
+    /// </summary>
     NotReady = 8,
 
-    /// <summary>Not run: the members whose disk has room for new values are no quorum.</summary>
+    /// <summary>The request was not executed, because the members with free disk space do not form a quorum.</summary>
     NoRoom = 9,
 
     /// <summary>
-    /// Not run, and never will be: it breaks a limit of the coordinator, or holds what it does not know; the reply says what.
+    /// The request was rejected permanently, because it exceeds a limit or uses an unsupported feature. The reply contains the
+    /// reason.
     /// </summary>
     Invalid = 10,
 }
 
-/// <summary>A coordinator's answer to one request.</summary>
+/// <summary>A coordinator's reply to one attempt of a request.</summary>
 internal sealed record Reply
 {
-    private readonly object? _given; // boxed: few have one, and it is large
+    private readonly object? _given; // Boxed to keep replies small, because the struct is large and rarely set.
 
-    /// <summary>The request.</summary>
+    /// <summary>Gets the ID of the request.</summary>
     public required RequestId Id { get; init; }
 
-    /// <summary>The attempt that is answered.</summary>
+    /// <summary>Gets the number of the attempt that this reply belongs to.</summary>
     public required int Attempt { get; init; }
 
-    /// <summary>What happened.</summary>
+    /// <summary>Gets the status, which determines which other properties are set.</summary>
     public required ReplyStatus Status { get; init; }
 
-    /// <summary>The request's shard.</summary>
+    /// <summary>Gets the shard of the request's key.</summary>
     public int Shard { get; init; }
 
-    /// <summary>The ballot that the coordinator holds, or the highest it knows.</summary>
+    /// <summary>Gets the ballot that the coordinator holds for the shard, or else the highest ballot that it has seen.</summary>
     public Ballot Ballot { get; init; }
 
     /// <summary>
-    /// A version of the shard that is chosen: that of the record answered from, or the newest known. OtherBallot: or one that
-    /// nothing has, below all that are given from now on.
+    /// Gets a chosen version of the shard, which the gateway uses to raise its floor. This is the version of the record that
+    /// produced the result, or the latest known chosen version. With <see cref="ReplyStatus.OtherBallot"/>, it may instead be an
+    /// unused version below all versions that will be assigned later.
     /// </summary>
     public EntryVersion Chosen { get; init; }
 
-    /// <summary>Done: what the operation came to.</summary>
+    /// <summary>Gets the outcome of the operation. Set only if the status is <see cref="ReplyStatus.Done"/>.</summary>
     public Outcome Outcome { get; init; }
 
-    /// <summary>Done: the version a client sees, that is of the value returned or written.</summary>
+    /// <summary>
+    /// Gets the client-visible version of the value that was returned or written. Set only if the status is
+    /// <see cref="ReplyStatus.Done"/>.
+    /// </summary>
     public EntryVersion Visible { get; init; }
 
-    /// <summary>Done: the value returned; null for none.</summary>
+    /// <summary>Gets the value that a completed operation returns, or null if there is none.</summary>
     public byte[]? Value { get; init; }
 
-    /// <summary>Done: false when the operation returns a value that is not kept any more (rule 7).</summary>
+    /// <summary>
+    /// Gets a value indicating whether <see cref="Value"/> is known. False if a retry arrives after the record has discarded the
+    /// value that the operation returns.
+    /// </summary>
     public bool ValueKnown { get; init; }
 
-    /// <summary>Done: an increment's result; of an update the length of the value it left.</summary>
+    /// <summary>
+    /// Gets the numeric result of a completed operation, such as the sum of an increment or the value's length after an update.
+    /// </summary>
     public long Number { get; init; }
 
-    /// <summary>Done: when the value expires, where the operation returns that; 0 is never, or no value.</summary>
+    /// <summary>
+    /// Gets the expiration time of the value in Unix milliseconds, if the operation returns it. The time is 0 if there is no
+    /// value or the value never expires.
+    /// </summary>
     public long ExpiresAt { get; init; }
 
-    /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
+    /// <summary>Gets the duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }
 
     /// <summary>
-    /// Done: a record keeps this outcome; a "no" that none keeps counts only while there was no second attempt (rule 6).
+    /// Gets a value indicating whether the outcome is stored in the key's record. A failed condition that is not stored is final
+    /// only if the gateway has not sent a second attempt.
     /// </summary>
     public bool Kept { get; init; }
 
-    /// <summary>Deposed: the version that this attempt was given; none where it was given none, or nobody knows.</summary>
+    /// <summary>
+    /// Gets the version that was assigned to this attempt before the coordinator lost its ballot, or none if no version was
+    /// assigned or it is unknown. Set only if the status is <see cref="ReplyStatus.Deposed"/>.
+    /// </summary>
     public EntryVersion Given
     {
         get => (EntryVersion?)_given ?? EntryVersion.None;
         init => _given = value.IsNone ? null : value;
     }
 
-    /// <summary>NoQuorum: the votes that the coordinator can reach.</summary>
+    /// <summary>
+    /// Gets the number of votes that are available to the coordinator. Set if the status is <see cref="ReplyStatus.NoQuorum"/> or
+    /// <see cref="ReplyStatus.NoRoom"/>.
+    /// </summary>
     public int VotesReachable { get; init; }
 
-    /// <summary>Invalid: what is wrong, for people.</summary>
+    /// <summary>Gets the human-readable error message. Set only if the status is <see cref="ReplyStatus.Invalid"/>.</summary>
     public string Why { get; init; } = "";
 }
 
-/// <summary>An owner's word to all gateways: its ballot and the newest version chosen, per shard that changed.</summary>
-/// <param name="Shard">The shard.</param>
+/// <summary>Informs gateways of a shard owner's ballot and of the latest chosen version in the shard.</summary>
+/// <param name="Shard">The shard index.</param>
 /// <param name="Ballot">The owner's ballot.</param>
-/// <param name="Chosen">The newest version chosen under it.</param>
+/// <param name="Chosen">The latest version that was chosen under the owner's ballot.</param>
 internal readonly record struct Announcement(int Shard, Ballot Ballot, EntryVersion Chosen);
 
-/// <summary>Requests of one gateway to one coordinator.</summary>
-/// <param name="Gateway">The gateway's random number.</param>
-/// <param name="Serial">Grows with every batch of that gateway: a lower one than the last seen came out of order and is
-/// dropped.</param>
-/// <param name="Requests">The requests.</param>
+/// <summary>A batch of requests from one gateway to one coordinator.</summary>
+/// <param name="Gateway">The random ID of the gateway.</param>
+/// <param name="Serial">
+/// The sequence number of the batch, which increases with each batch of the gateway. The coordinator discards batches that arrive
+/// out of order.
+/// </param>
+/// <param name="Requests">The requests, in execution order.</param>
 internal sealed record RequestBatch(ulong Gateway, ulong Serial, IReadOnlyList<Request> Requests);
 
-/// <summary>Replies of one coordinator to one gateway.</summary>
+/// <summary>A batch of replies from one coordinator to one gateway.</summary>
 /// <param name="From">The coordinator's member index.</param>
-/// <param name="Replies">The replies.</param>
+/// <param name="Replies">The replies in the batch.</param>
 internal sealed record ReplyBatch(int From, IReadOnlyList<Reply> Replies);
 
-/// <summary>An owner's announcements.</summary>
+/// <summary>A batch of announcements that a shard owner sends to gateways.</summary>
 /// <param name="From">The owner's member index.</param>
-/// <param name="Announcements">One per shard that changed.</param>
+/// <param name="Announcements">One announcement for each shard whose ballot or latest chosen version has changed.</param>
 internal sealed record AnnouncementBatch(int From, IReadOnlyList<Announcement> Announcements);

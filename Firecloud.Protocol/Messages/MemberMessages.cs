@@ -1,38 +1,45 @@
-// MemberMessages.cs - what an operator wants of the members (protocol.md section 9). Append only: the numbers are on the wire.
+// Messages with which an operator changes the cluster membership (see "Reconfiguration" in docs/protocol.md). Fields and enum
+// values may only be appended, because they are part of the wire format.
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>A change of the members.</summary>
+/// <summary>Specifies a kind of membership change.</summary>
 internal enum MemberOrder : byte
 {
-    /// <summary>Another machine takes a member's place and votes.</summary>
+    /// <summary>Assigns a member's slot and votes to another node.</summary>
     Replace = 1,
 
-    /// <summary>One more member.</summary>
+    /// <summary>Adds a member to the cluster.</summary>
     Add = 2,
 
-    /// <summary>One member less.</summary>
+    /// <summary>Removes a member from the cluster.</summary>
     Remove = 3,
 
-    /// <summary>Two members exchange their votes, so that another one breaks ties.</summary>
+    /// <summary>Swaps the votes of two members, so that another member becomes the tie-breaking master.</summary>
     MoveMaster = 4,
 
-    /// <summary>Nothing more is to be changed; what was done stays.</summary>
+    /// <summary>Stops the membership change in progress. Completed steps are not rolled back.</summary>
     Abort = 5,
 
-    /// <summary>Members and votes stay; the epoch is a later one, so that versions are above those of a backup.</summary>
+    /// <summary>
+    /// Advances the epoch without changing members or votes, so that new versions are higher than those in a backup.
+    /// </summary>
     RaiseEpoch = 6,
 
-    /// <summary>A member is at another address now, with the memory that it has.</summary>
+    /// <summary>Changes the address of a member, which keeps its store.</summary>
     Move = 7,
 }
 
-/// <summary>An operator's order to the cluster, given to any node. The answer is an <see cref="AdminReply"/>.</summary>
-/// <param name="Order">What is wanted.</param>
-/// <param name="Member">The member that it is about, as host:port; empty where it is about none.</param>
-/// <param name="Address">Of the machine that comes, as host:port; empty where none does.</param>
-/// <param name="Number">Votes of one that is added; or the epoch that is wanted.</param>
-/// <param name="IsDryRun">Only the steps are told.</param>
-/// <param name="IsForced">Also where a single failure would stop the cluster in between.</param>
+/// <summary>A membership command that an operator can send to any node. The response is an <see cref="AdminReply"/>.</summary>
+/// <param name="Order">The kind of membership change.</param>
+/// <param name="Member">
+/// The address of the affected member as host:port, or an empty string if the command affects no existing member.
+/// </param>
+/// <param name="Address">The new address as host:port, or an empty string if the command introduces no address.</param>
+/// <param name="Number">
+/// The number of votes of the added member, or the target epoch for <see cref="MemberOrder.RaiseEpoch"/>.
+/// </param>
+/// <param name="IsDryRun">True to list the planned steps without executing them.</param>
+/// <param name="IsForced">True to proceed even if a single failure during the change would make the cluster unavailable.</param>
 internal sealed record MemberRequest(
     MemberOrder Order,
     string Member,

@@ -1,22 +1,24 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>What an operator may order. Append only: the numbers are on the wire.</summary>
+/// <summary>Specifies an administrative command. Values may only be appended, because they are part of the wire format.</summary>
 internal enum AdminOrder : byte
 {
-    /// <summary>Recover with the members that answer, though a quorum of memory is missing: data may be lost.</summary>
+    /// <summary>
+    /// Completes recovery from the members that respond, even though no quorum has its state. Data may be lost.
+    /// </summary>
     ForceRecovery = 1,
 
-    /// <summary>Found the cluster with the members that are there, though not all are.</summary>
+    /// <summary>Bootstraps the cluster with the reachable members, even though some members are missing.</summary>
     Bootstrap = 2,
 }
 
-/// <summary>An operator's order to one node.</summary>
-/// <param name="Order">What to do.</param>
+/// <summary>An administrative command that an operator sends to one node.</summary>
+/// <param name="Order">The command to execute.</param>
 internal sealed record AdminRequest(AdminOrder Order);
 
-/// <summary>What became of an order.</summary>
-/// <param name="Done">True when it was carried out.</param>
-/// <param name="Message">For people.</param>
+/// <summary>The result of an administrative or membership command.</summary>
+/// <param name="Done">True if the command was executed.</param>
+/// <param name="Message">A human-readable description of the result.</param>
 internal sealed record AdminReply(bool Done, string Message)
 {
     /// <summary>True if the command may have taken effect although <see cref="Done"/> is false.</summary>
@@ -32,25 +34,29 @@ internal sealed record AdminReply(bool Done, string Message)
     public ConfigurationRecord? Committed { get; init; }
 }
 
-/// <summary>Asks a node for its status.</summary>
+/// <summary>Requests the status of a node.</summary>
 internal sealed record StatusRequest;
 
-/// <summary>A node's status.</summary>
-/// <param name="Json">UTF-8 JSON, see docs/reference.md.</param>
+/// <summary>The response to a <see cref="StatusRequest"/>.</summary>
+/// <param name="Json">The node's status as UTF-8 JSON, in the format that docs/reference.md describes.</param>
 internal sealed record StatusReply(byte[] Json);
 
-/// <summary>A client asks for the configuration.</summary>
+/// <summary>A client's request for the cluster configuration.</summary>
 internal sealed record ConfigurationRequest;
 
-/// <summary>The configuration, for clients.</summary>
-/// <param name="From">The answerer's member index.</param>
+/// <summary>The cluster configuration that a node returns to a client.</summary>
+/// <param name="From">The responder's member index.</param>
 /// <param name="Epoch">The configuration's epoch.</param>
-/// <param name="Shards">Number of shards.</param>
-/// <param name="Members">host:port, by member; <see cref="FreePlace"/> where one was removed.</param>
-/// <param name="Votes">Votes, by member.</param>
-/// <param name="MaxKey">Longest key, bytes.</param>
-/// <param name="MaxValue">Longest value, bytes.</param>
-/// <param name="Ready">The answerer votes: requests go to it rather than to one that is starting or recovering.</param>
+/// <param name="Shards">The number of shards.</param>
+/// <param name="Members">
+/// The address of each member as host:port. A vacant slot has the placeholder address from <see cref="FreePlace"/>.
+/// </param>
+/// <param name="Votes">The number of votes of each member.</param>
+/// <param name="MaxKey">The maximum key length, in bytes.</param>
+/// <param name="MaxValue">The maximum value length, in bytes.</param>
+/// <param name="Ready">
+/// True if the responder can vote. Clients prefer such members to members that are starting or recovering.
+/// </param>
 internal sealed record ConfigurationReply(
     int From,
     uint Epoch,
@@ -64,10 +70,12 @@ internal sealed record ConfigurationReply(
 {
     private const string NoHost = "0.0.0.0";
 
-    /// <summary>An address where nobody is: clients that don't know of free places find a silent member without votes
-    /// there.</summary>
+    /// <summary>
+    /// Returns the placeholder address of a vacant member slot. Clients that do not support vacant slots treat it as an
+    /// unreachable member without votes.
+    /// </summary>
     public static string FreePlace(int place) => $"{NoHost}:{place + 1}";
 
-    /// <summary>True for what stands in a place where no member is.</summary>
+    /// <summary>Returns true if the host is the placeholder for a vacant member slot.</summary>
     public static bool IsFree(string host) => host == NoHost;
 }

@@ -1,52 +1,64 @@
-// RecoveryMessages.cs - between replicas: a replica that lost its memory gets it back (protocol.md section 7).
-// Plain data; Wire/ turns it into bytes. Append only.
+// Messages with which a replica that has lost its state recovers it from the other replicas (see "Recovery" in docs/protocol.md).
+//
+// The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
 namespace Firecloud.Protocol;
 
-/// <summary>A key with its record.</summary>
-/// <param name="Key">The key.</param>
-/// <param name="Stored">The record, and whether it is only heard.</param>
+/// <summary>A key together with its stored record.</summary>
+/// <param name="Key">The key of the record.</param>
+/// <param name="Stored">
+/// The record and the flag that marks it as unaccepted (copied rather than received in an Accept request).
+/// </param>
 internal readonly record struct KeyedRecord(Key Key, StoredRecord Stored);
 
-/// <summary>"Which life of mine do you know?"</summary>
-/// <param name="From">The replica that recovers.</param>
-/// <param name="Nonce">Random, of this recovery; the answers carry it back.</param>
+/// <summary>Requests the last known incarnation number of a recovering replica from another member.</summary>
+/// <param name="From">The member index of the recovering replica.</param>
+/// <param name="Nonce">The random ID of this recovery attempt, which the responses echo.</param>
 internal sealed record LifeQuestion(int From, ulong Nonce);
 
-/// <summary>The answer: the whole vector.</summary>
-/// <param name="From">The answerer.</param>
-/// <param name="Nonce">From the question.</param>
-/// <param name="Lives">Its lives.</param>
+/// <summary>The response to a <see cref="LifeQuestion"/>.</summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Lives">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
 internal sealed record LifeAnswer(int From, ulong Nonce, Lives Lives);
 
-/// <summary>"This is my life now."</summary>
-/// <param name="From">The replica that recovers.</param>
-/// <param name="Nonce">Of this recovery.</param>
-/// <param name="Life">Its life; from here on no answer of an earlier one counts where this is known.</param>
+/// <summary>Asks another member to durably store the new incarnation number of a recovering replica.</summary>
+/// <param name="From">The member index of the recovering replica.</param>
+/// <param name="Nonce">The random ID of this recovery attempt.</param>
+/// <param name="Life">
+/// The new incarnation number. Any member that knows this number ignores responses from the replica's earlier incarnations.
+/// </param>
 internal sealed record LifeAnnouncement(int From, ulong Nonce, long Life);
 
-/// <summary>The life is kept, synced; and these are the promises.</summary>
-/// <param name="From">The answerer.</param>
-/// <param name="Nonce">From the announcement.</param>
-/// <param name="Lives">Its lives, the announced one included.</param>
-/// <param name="Promised">By shard.</param>
+/// <summary>
+/// Confirms that a new incarnation number has been synced to disk, and contains the responder's promised ballots.
+/// </summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the <see cref="LifeAnnouncement"/>.</param>
+/// <param name="Lives">The responder's crash vector, including the newly registered incarnation number.</param>
+/// <param name="Promised">The ballots that the responder has promised, indexed by shard.</param>
 internal sealed record LifeNoted(int From, ulong Nonce, Lives Lives, IReadOnlyList<Ballot> Promised);
 
-/// <summary>"Send me records."</summary>
-/// <param name="From">The replica that recovers.</param>
-/// <param name="Nonce">Of this recovery.</param>
-/// <param name="Shard">The shard.</param>
-/// <param name="Position">0 for the shard's begin, else what the last chunk named.</param>
+/// <summary>Requests the next chunk of a shard's records during recovery.</summary>
+/// <param name="From">The member index of the recovering replica.</param>
+/// <param name="Nonce">The random ID of this recovery attempt.</param>
+/// <param name="Shard">The index of the shard to transfer.</param>
+/// <param name="Position">
+/// The position to continue from. This is 0 for the first chunk of a shard, and otherwise the <see cref="StateChunk.Next"/> value
+/// of the previous chunk.
+/// </param>
 internal sealed record StateQuestion(int From, ulong Nonce, int Shard, int Position);
 
-/// <summary>Some records of a shard.</summary>
-/// <param name="From">The answerer.</param>
-/// <param name="Nonce">From the question.</param>
-/// <param name="Lives">Its lives: all chunks must be of one life of it.</param>
-/// <param name="Shard">The shard.</param>
-/// <param name="Position">From the question; 0 where the server had to begin the shard anew.</param>
-/// <param name="Next">Where the next chunk begins; -1 when this is the shard's last.</param>
-/// <param name="Records">The records.</param>
-/// <param name="Dropped">The shard's dropped version, read after these records.</param>
+/// <summary>A chunk of a shard's records that is sent to a recovering replica.</summary>
+/// <param name="From">The member index of the responding replica.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Lives">
+/// The responder's crash vector. All chunks from one member must come from the same incarnation of that member.
+/// </param>
+/// <param name="Shard">The index of the shard that the records belong to.</param>
+/// <param name="Position">The position from the request, or 0 if the responder had to restart the transfer of the shard.</param>
+/// <param name="Next">The position of the next chunk, or -1 if this is the last chunk of the shard.</param>
+/// <param name="Records">The records in this chunk.</param>
+/// <param name="Dropped">The shard's purge watermark (the highest version of a purged tombstone), read after the records.</param>
 internal sealed record StateChunk(
     int From,
     ulong Nonce,

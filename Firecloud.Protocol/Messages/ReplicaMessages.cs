@@ -1,75 +1,91 @@
-// ReplicaMessages.cs - what a coordinator and a replica say to each other (protocol.md section 4), batched over many keys and
-// shards. Plain data; Wire/ turns it into bytes. Append only: the numbers are on the wire.
+// Messages between coordinators and replicas (see "Replica operations" in docs/protocol.md). Each message is a batch that can
+// cover many keys and shards.
+//
+// The encoders are in Wire/. Fields and enum values may only be appended, because they are part of the wire format.
 namespace Firecloud.Protocol;
 
-/// <summary>What a coordinator asks of a replica.</summary>
+/// <summary>Specifies the operation that a coordinator requests from a replica.</summary>
 internal enum ReplicaAsk : byte
 {
-    /// <summary>Promise the ballot, answer the key's record.</summary>
+    /// <summary>Promises the ballot and returns the key's record (Paxos phase 1).</summary>
     Lookup = 1,
 
-    /// <summary>Promise the ballot, keep the record if it is newer.</summary>
+    /// <summary>Promises the ballot and stores the record if it is newer than the stored record (Paxos phase 2).</summary>
     Accept = 2,
 
-    /// <summary>Promise the ballot.</summary>
+    /// <summary>
+    /// Promises the ballot without reading or writing a record. An owner uses this operation to verify that it still owns the
+    /// shard.
+    /// </summary>
     Confirm = 3,
 
-    /// <summary>Answer the key's record; promises nothing.</summary>
+    /// <summary>Returns the key's record without making a promise.</summary>
     Read = 4,
 
-    /// <summary>Drop exactly this version of a tombstone. No answer.</summary>
+    /// <summary>Purges the key's tombstone if it has exactly the given version. The replica sends no response.</summary>
     Drop = 5,
 
-    /// <summary>Hear of this record: a Read found the replica behind. No answer.</summary>
+    /// <summary>
+    /// Stores a record that a quorum read found missing on this replica (read repair), and marks it as unaccepted. The replica
+    /// sends no response.
+    /// </summary>
     Repair = 6,
 }
 
-/// <summary>What a replica answers to one item.</summary>
+/// <summary>The status of a replica's response to one operation.</summary>
 internal enum ReplicaVerdict : byte
 {
-    /// <summary>Done, to Accept and Confirm.</summary>
+    /// <summary>The Accept or Confirm operation succeeded.</summary>
     Ok = 1,
 
-    /// <summary>The key's record, to Lookup and Read.</summary>
+    /// <summary>The Prepare or Read operation succeeded, and the response contains the key's record.</summary>
     Held = 2,
 
-    /// <summary>A higher ballot is promised.</summary>
+    /// <summary>The operation was rejected, because the replica has promised a higher ballot.</summary>
     Refused = 3,
 
-    /// <summary>The version is not above the shard's dropped one and the key is not held (section 8).</summary>
+    /// <summary>
+    /// The record was rejected, because the replica does not store the key and the version is not above the shard's purge
+    /// watermark.
+    /// </summary>
     TooOld = 4,
 }
 
-/// <summary>One item of a request.</summary>
-/// <param name="Ask">What to do.</param>
-/// <param name="Round">The coordinator's number for it; the answer carries it back.</param>
-/// <param name="Shard">The shard.</param>
-/// <param name="Ballot">The coordinator's ballot; none in a Read.</param>
-/// <param name="Key">The key; default in a Confirm.</param>
-/// <param name="Record">The record, in an Accept, Drop or Repair.</param>
+/// <summary>One operation in a <see cref="ReplicaRequest"/>.</summary>
+/// <param name="Ask">The operation to perform.</param>
+/// <param name="Round">The ID of the coordinator's quorum call, which the response echoes.</param>
+/// <param name="Shard">The shard index.</param>
+/// <param name="Ballot">The coordinator's ballot, or none for a Read operation.</param>
+/// <param name="Key">The key to operate on, or the default value for a Confirm operation.</param>
+/// <param name="Record">The record for an Accept, Purge or Repair operation, or null for other operations.</param>
 internal readonly record struct ReplicaItem(ReplicaAsk Ask, ulong Round, int Shard, Ballot Ballot, Key Key, Record? Record);
 
-/// <summary>A batch from one coordinator, the same for every replica.</summary>
+/// <summary>A batch of operations that a coordinator sends to replicas.</summary>
 /// <param name="From">The coordinator's member index.</param>
-/// <param name="Epoch">Its configuration's epoch.</param>
-/// <param name="Boot">Its boot; the answer carries it back.</param>
-/// <param name="Items">What it asks.</param>
+/// <param name="Epoch">The epoch of the coordinator's configuration.</param>
+/// <param name="Boot">The coordinator's boot ID, which the response echoes.</param>
+/// <param name="Items">The operations to perform.</param>
 internal sealed record ReplicaRequest(int From, uint Epoch, ulong Boot, IReadOnlyList<ReplicaItem> Items);
 
-/// <summary>One item of an answer.</summary>
-/// <param name="Verdict">What the replica did.</param>
-/// <param name="Round">The number in the request.</param>
+/// <summary>A replica's response to one operation.</summary>
+/// <param name="Verdict">The status of the operation.</param>
+/// <param name="Round">The quorum call ID from the request.</param>
 internal readonly record struct ReplicaAnswerItem(ReplicaVerdict Verdict, ulong Round)
 {
-    private readonly Told? _told; // mostly nothing: a put takes several lists of these
+    // Stored out of line to keep the struct small, because responses to writes have no payload and are copied often.
+    private readonly Told? _told;
 
-    /// <summary>Refused: the ballot that is promised.</summary>
+    /// <summary>
+    /// Gets the ballot that the replica has promised. Set only if the status is <see cref="ReplicaVerdict.Refused"/>.
+    /// </summary>
     public Ballot Promised => _told?.Promised ?? default;
 
-    /// <summary>Held: the record and whether it is only heard.</summary>
+    /// <summary>
+    /// Gets the replica's record and its unaccepted flag. Set only if the status is <see cref="ReplicaVerdict.Held"/>.
+    /// </summary>
     public StoredRecord Stored => _told?.Stored ?? StoredRecord.None;
 
-    /// <summary>Held: the shard's dropped version.</summary>
+    /// <summary>Gets the shard's purge watermark. Set only if the status is <see cref="ReplicaVerdict.Held"/>.</summary>
     public EntryVersion Dropped => _told?.Dropped ?? default;
 
     public static ReplicaAnswerItem Refused(ulong round, Ballot promised) =>
@@ -84,10 +100,10 @@ internal readonly record struct ReplicaAnswerItem(ReplicaVerdict Verdict, ulong 
     private sealed record Told(Ballot Promised, StoredRecord Stored, EntryVersion Dropped);
 }
 
-/// <summary>A replica's answer to one or several requests of one coordinator.</summary>
+/// <summary>A replica's response to one or more requests from the same coordinator.</summary>
 /// <param name="From">The replica's member index.</param>
-/// <param name="Epoch">Its configuration's epoch.</param>
-/// <param name="Boot">The coordinator's boot, from the request.</param>
-/// <param name="Lives">Its whole vector.</param>
-/// <param name="Items">One per item asked.</param>
+/// <param name="Epoch">The epoch of the replica's configuration.</param>
+/// <param name="Boot">The coordinator's boot ID from the request.</param>
+/// <param name="Lives">The replica's crash vector, which contains the latest known incarnation number of each member.</param>
+/// <param name="Items">The responses to the individual operations.</param>
 internal sealed record ReplicaAnswer(int From, uint Epoch, ulong Boot, Lives Lives, IReadOnlyList<ReplicaAnswerItem> Items);

@@ -1,19 +1,21 @@
-// ScanMessages.cs - reading all keys, page by page: a reader asks every member, and counts their answers for each key as a Read
-// does (protocol.md section 5). Plain data; Wire/ turns it into bytes. Append only.
+// Messages for scanning all keys page by page. The scanner requests pages from every member and evaluates each key like a quorum
+// read (see "Reads and writes" in docs/protocol.md).
+//
+// The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
 namespace Firecloud.Protocol;
 
-/// <summary>A place in the order of all keys: by shard, then leaf, then the key's bytes.</summary>
-/// <param name="Shard">The shard; the number of shards stands for the end.</param>
-/// <param name="Leaf">The leaf of the shard's hash tree.</param>
-/// <param name="Key">The key; null lies before the leaf's first one.</param>
+/// <summary>A position in the scan order, which sorts keys by shard, then by Merkle tree leaf, then by their bytes.</summary>
+/// <param name="Shard">The shard index. A value equal to the shard count denotes the end of the scan.</param>
+/// <param name="Leaf">The index of the leaf in the shard's Merkle tree.</param>
+/// <param name="Key">The key, or null for the position before the first key of the leaf.</param>
 internal readonly record struct ScanPosition(int Shard, int Leaf, Key? Key) : IComparable<ScanPosition>
 {
-    /// <summary>Where a key is.</summary>
-    /// <param name="key">The key.</param>
-    /// <param name="shards">Number of shards.</param>
+    /// <summary>Returns the position of a key in the scan order.</summary>
+    /// <param name="key">The key to locate.</param>
+    /// <param name="shards">The number of shards in the cluster.</param>
     public static ScanPosition Of(Key key, int shards) => new(key.Shard(shards), key.Leaf, key);
 
-    /// <summary>Before the first key of the leaf after this one.</summary>
+    /// <summary>Returns the position before the first key of the next leaf.</summary>
     public ScanPosition NextLeaf() => Leaf + 1 < HashTree.Leaves ? new(Shard, Leaf + 1, null) : new(Shard + 1, 0, null);
 
     /// <inheritdoc/>
@@ -29,38 +31,42 @@ internal readonly record struct ScanPosition(int Shard, int Leaf, Key? Key) : IC
         return other.Key is { } theirs ? own.Span.SequenceCompareTo(theirs.Span) : 1;
     }
 
-    /// <summary>shard.leaf.key.</summary>
-    public override string ToString() => $"{Shard}.{Leaf}.{Key}"; // the record's own would name NextLeaf, and that one's, and so on
+    /// <summary>Returns the position in the format shard.leaf.key.</summary>
+    public override string ToString() => $"{Shard}.{Leaf}.{Key}";
 
-    /// <summary>Before.</summary>
+    /// <summary>Returns true if the left position precedes the right position.</summary>
     public static bool operator <(ScanPosition left, ScanPosition right) => left.CompareTo(right) < 0;
 
-    /// <summary>After.</summary>
+    /// <summary>Returns true if the left position follows the right position.</summary>
     public static bool operator >(ScanPosition left, ScanPosition right) => left.CompareTo(right) > 0;
 
-    /// <summary>Not after.</summary>
+    /// <summary>Returns true if the left position precedes or equals the right position.</summary>
     public static bool operator <=(ScanPosition left, ScanPosition right) => left.CompareTo(right) <= 0;
 
-    /// <summary>Not before.</summary>
+    /// <summary>Returns true if the left position follows or equals the right position.</summary>
     public static bool operator >=(ScanPosition left, ScanPosition right) => left.CompareTo(right) >= 0;
 }
 
-/// <summary>Asks one member for the next of its keys.</summary>
-/// <param name="Epoch">The epoch of the configuration that the reader counts by.</param>
-/// <param name="Nonce">The reader's number for it; the answer carries it back.</param>
-/// <param name="After">Keys behind this place are wanted.</param>
-/// <param name="WithValues">False: versions are enough.</param>
+/// <summary>Requests the next page of records from one member.</summary>
+/// <param name="Epoch">The epoch of the configuration that the scanner uses to count votes.</param>
+/// <param name="Nonce">The ID of the request, which the response echoes.</param>
+/// <param name="After">The position after which the page starts.</param>
+/// <param name="WithValues">True to include the values, or false to return only versions.</param>
 internal sealed record ScanQuestion(uint Epoch, ulong Nonce, ScanPosition After, bool WithValues);
 
-/// <summary>All that a member holds of the keys between two places, as it was at one moment.</summary>
-/// <param name="From">The member.</param>
-/// <param name="Epoch">Its configuration's epoch.</param>
-/// <param name="Nonce">From the question.</param>
-/// <param name="Lives">Its whole vector.</param>
-/// <param name="After">From the question: behind it the page begins.</param>
-/// <param name="UpTo">The last place that the page covers: keys up to it that are not in the page are not held.</param>
-/// <param name="Promised">The highest ballot promised in the shards that the page touches.</param>
-/// <param name="Entries">What is held, tombstones included, in order.</param>
+/// <summary>
+/// A page of a scan. The page is a point-in-time snapshot of all records that one member stores between two positions.
+/// </summary>
+/// <param name="From">The index of the responding member.</param>
+/// <param name="Epoch">The epoch of the responder's configuration.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Lives">The responder's crash vector, which contains the latest known incarnation number of each member.</param>
+/// <param name="After">The exclusive start position of the page, copied from the request.</param>
+/// <param name="UpTo">
+/// The inclusive end position of the page. A key within the range that is absent from the page is not stored on the member.
+/// </param>
+/// <param name="Promised">The highest ballot that the member has promised in any shard that the page covers.</param>
+/// <param name="Entries">The stored records in scan order, including tombstones.</param>
 internal sealed record ScanAnswer(
     int From,
     uint Epoch,
@@ -72,14 +78,18 @@ internal sealed record ScanAnswer(
     IReadOnlyList<ScanEntry> Entries
 );
 
-/// <summary>One key in a page.</summary>
-/// <param name="Key">The key.</param>
-/// <param name="Version">Its record's version.</param>
-/// <param name="Modified">The version of the last write that a client asked for.</param>
-/// <param name="Heard">Not taken by an Accept: does not count as held.</param>
-/// <param name="IsTombstone">Held as deleted.</param>
-/// <param name="ExpiresAt">When the value may be dropped, in milliseconds since 1970; 0 is never.</param>
-/// <param name="Value">The value; null in a tombstone, and where values were not asked for.</param>
+/// <summary>The record of one key in a scan page.</summary>
+/// <param name="Key">The key of the record.</param>
+/// <param name="Version">The version of the record.</param>
+/// <param name="Modified">
+/// The version of the last write that a client requested. Internal rewrites do not change this version.
+/// </param>
+/// <param name="Heard">
+/// True if the record was copied rather than received in an Accept request. Such a record does not count towards a quorum.
+/// </param>
+/// <param name="IsTombstone">True if the record marks the key as deleted.</param>
+/// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
+/// <param name="Value">The value, or null if the record is a tombstone or values were not requested.</param>
 internal readonly record struct ScanEntry(
     Key Key,
     EntryVersion Version,
@@ -90,17 +100,17 @@ internal readonly record struct ScanEntry(
     byte[]? Value
 )
 {
-    /// <summary>The duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
+    /// <summary>Gets the duration of the value's lease or sliding expiration in milliseconds, or 0 if it has neither.</summary>
     public long LeaseMs { get; init; }
 }
 
-/// <summary>A client asks a node which keys there are; the node asks the members.</summary>
-/// <param name="Cursor">From the answer before; 0 at the beginning.</param>
-/// <param name="Count">About so many keys are looked at.</param>
-/// <param name="Prefix">With which the keys wanted begin; empty for all.</param>
+/// <summary>A client's request for the next page of keys. The node collects the keys from the members.</summary>
+/// <param name="Cursor">The cursor from the previous response, or 0 for the first page.</param>
+/// <param name="Count">The approximate number of keys to examine.</param>
+/// <param name="Prefix">The prefix that returned keys must have, or an empty array to list all keys.</param>
 internal sealed record KeysQuestion(long Cursor, int Count, byte[] Prefix);
 
-/// <summary>Some keys.</summary>
-/// <param name="Cursor">Where to go on; 0 at the end.</param>
-/// <param name="Keys">In no order that means anything.</param>
+/// <summary>A page of keys that a node returns to a client.</summary>
+/// <param name="Cursor">The cursor for the next request, or 0 if the listing is complete.</param>
+/// <param name="Keys">The keys, in unspecified order.</param>
 internal sealed record KeysAnswer(long Cursor, IReadOnlyList<Key> Keys);

@@ -1,25 +1,32 @@
-// WatchMessages.cs - who watches keys, and where the news comes from (protocol.md section 12). Plain data; Wire/ turns it into
-// bytes. Append only.
+// Messages of the watch protocol. Nodes poll the change logs of the members, and clients long-poll a node for changed keys (see
+// "Watches" in docs/protocol.md).
+//
+// The encoders are in Wire/. Fields may only be appended, to keep the wire format compatible.
 namespace Firecloud.Protocol;
 
-/// <summary>Asks a member which keys it has accepted writes of. It answers when there are some, or after 1.5 s.</summary>
-/// <param name="From">The member that follows.</param>
-/// <param name="Epoch">The epoch of its configuration.</param>
-/// <param name="Log">The log that it follows; 0 where it begins.</param>
-/// <param name="After">Entries from this place on are wanted.</param>
-/// <param name="Nonce">Grows with every question of that member; the answer carries it back.</param>
-/// <param name="AtOnce">Answer now, even if there are none.</param>
+/// <summary>
+/// Requests new entries from a member's change log. The member responds when it has new entries, or after 1.5 s.
+/// </summary>
+/// <param name="From">The index of the polling member.</param>
+/// <param name="Epoch">The epoch of the requester's configuration.</param>
+/// <param name="Log">The ID of the change log that the requester is polling, or 0 in the first request.</param>
+/// <param name="After">The log position of the first requested entry.</param>
+/// <param name="Nonce">A number that increases with each request of the polling member. The response echoes the number.</param>
+/// <param name="AtOnce">True if the member must respond immediately, even if it has no new entries.</param>
 internal sealed record ChangesQuestion(int From, uint Epoch, ulong Log, long After, ulong Nonce, bool AtOnce);
 
-/// <summary>A piece of a member's log.</summary>
-/// <param name="From">The member.</param>
-/// <param name="Epoch">Its configuration's epoch.</param>
-/// <param name="Nonce">From the question.</param>
-/// <param name="Log">The log's random number: another one after each start.</param>
-/// <param name="AgeMs">For how long it has been kept.</param>
-/// <param name="After">The place of the first entry. Another one than was asked for where that is not kept any more.</param>
-/// <param name="Changes">The entries, in order.</param>
-/// <param name="IsAll">There were no more when it was sent.</param>
+/// <summary>Contains consecutive entries of a member's change log.</summary>
+/// <param name="From">The index of the responding member.</param>
+/// <param name="Epoch">The epoch of the responder's configuration.</param>
+/// <param name="Nonce">The nonce of the request.</param>
+/// <param name="Log">The random ID of the change log, which changes whenever the member restarts.</param>
+/// <param name="AgeMs">The time since the change log was created, in milliseconds.</param>
+/// <param name="After">
+/// The log position of the first returned entry. The position differs from the requested one if the log no longer contains the
+/// requested entry.
+/// </param>
+/// <param name="Changes">The entries, in log order.</param>
+/// <param name="IsAll">True if the log had no further entries when the response was sent.</param>
 internal sealed record ChangesAnswer(
     int From,
     uint Epoch,
@@ -31,34 +38,42 @@ internal sealed record ChangesAnswer(
     bool IsAll
 );
 
-/// <summary>A write that one member has accepted: it may be chosen or not.</summary>
-/// <param name="Key">The key.</param>
+/// <summary>A change log entry for a write that one member has stored. The write has not necessarily been chosen.</summary>
+/// <param name="Key">The key that was written.</param>
 /// <param name="Version">The record's version.</param>
 internal readonly record struct Change(Key Key, EntryVersion Version);
 
 /// <summary>
-/// Asks a node what has changed among the keys with a prefix. It answers when something has, or after two seconds. Nothing is
-/// kept at the node of who asks.
+/// A long-poll request for changes to the keys with a prefix. The node responds when a key has changed, or after two seconds. The
+/// node keeps no state per client.
 /// </summary>
-/// <param name="Prefix">With which the keys begin; empty for all.</param>
-/// <param name="Channel">From the answer before; 0 at the beginning, and at another node.</param>
-/// <param name="After">From the answer before.</param>
-/// <param name="Token">How far the caller knows everything, from whichever node; null where it begins.</param>
+/// <param name="Prefix">The prefix of the watched keys, or an empty array to watch all keys.</param>
+/// <param name="Channel">The channel ID from the previous response, or 0 in the first request to a node.</param>
+/// <param name="After">The <see cref="WatchAnswer.UpTo"/> value of the previous response.</param>
+/// <param name="Token">The latest resume token that the caller received from any node, or null for a new watch.</param>
 internal sealed record WatchQuestion(byte[] Prefix, ulong Channel, long After, WatchToken? Token)
 {
-    /// <summary>The prefix is the one key that is watched: longer ones are not told.</summary>
+    /// <summary>
+    /// Gets a value indicating whether only the key that equals the prefix is watched. If true, longer keys are not reported.
+    /// </summary>
     public bool IsOneKey { get; init; }
 }
 
-/// <summary>What has changed.</summary>
-/// <param name="Channel">Where to go on.</param>
-/// <param name="UpTo">Where to go on: the next question's After.</param>
-/// <param name="Token">Every state up to here was told; null where that can't be said yet, so that the last token still holds.</param>
-/// <param name="Begins">
-/// What the question named is not kept here. States are told from here on; what was before, only <paramref name="Missed"/> says.
+/// <summary>Contains the changes to the watched keys since the previous request.</summary>
+/// <param name="Channel">The channel ID to send in the next request.</param>
+/// <param name="UpTo">The position to send as <see cref="WatchQuestion.After"/> in the next request.</param>
+/// <param name="Token">
+/// A resume token that covers all changes reported so far, or null if the previous token remains the latest one.
 /// </param>
-/// <param name="Missed">Keys to be read again: they may have changed since the question's token. Null: any may have.</param>
-/// <param name="States">The newest state of each key that has changed, in the order in which they were learnt.</param>
+/// <param name="Begins">
+/// True if the node cannot continue from the requested channel and position. Only later changes are then reported, and
+/// <paramref name="Missed"/> describes the earlier ones.
+/// </param>
+/// <param name="Missed">
+/// The keys that the client must read again because they may have changed since the request's token, or null if any key may have
+/// changed.
+/// </param>
+/// <param name="States">The latest state of each changed key, in the order in which the node observed the changes.</param>
 internal sealed record WatchAnswer(
     ulong Channel,
     long UpTo,
@@ -68,27 +83,31 @@ internal sealed record WatchAnswer(
     IReadOnlyList<WatchedState> States
 );
 
-/// <summary>A key as it was at some moment after its change.</summary>
-/// <param name="Key">The key.</param>
-/// <param name="Version">Of the value, or of what removed it; none where that is not known any more.</param>
-/// <param name="IsThere">It has a value.</param>
-/// <param name="Value">The value; null where there is none, or it is long and has to be read.</param>
-/// <param name="ExpiresAt">When it expires, in milliseconds since 1970; 0 is never.</param>
+/// <summary>The state of a watched key at some point after a change.</summary>
+/// <param name="Key">The key that changed.</param>
+/// <param name="Version">The version of the value or of the deletion, or none if the version is no longer known.</param>
+/// <param name="IsThere">True if the key has a value.</param>
+/// <param name="Value">The value, or null if the key has no value or the value is too large and must be read separately.</param>
+/// <param name="ExpiresAt">The expiration time of the value in Unix milliseconds, or 0 if the value never expires.</param>
 internal readonly record struct WatchedState(Key Key, EntryVersion Version, bool IsThere, byte[]? Value, long ExpiresAt)
 {
-    /// <summary>Bytes of a value that is told; a longer one has to be read.</summary>
+    /// <summary>
+    /// The maximum size of a value that is included in a notification, in bytes. The client must read larger values separately.
+    /// </summary>
     public const int MostValue = 4096;
 
-    /// <summary>About how many bytes it takes in memory.</summary>
+    /// <summary>Gets the approximate memory usage of this state, in bytes.</summary>
     public long BytesHeld => 200 + Key.Length + (Value?.Length ?? 0);
 }
 
-/// <summary>How far somebody knows the members' logs: it can be shown to every node.</summary>
-/// <param name="Places">At most one for each member.</param>
+/// <summary>
+/// A resume token that records how far a watcher has processed the change log of each member. Any node accepts the token.
+/// </summary>
+/// <param name="Places">The log positions, with at most one entry per member.</param>
 internal sealed record WatchToken(IReadOnlyList<LogPlace> Places);
 
-/// <summary>A place in a member's log.</summary>
-/// <param name="Member">The member.</param>
-/// <param name="Log">The log's number.</param>
-/// <param name="Next">The first entry that is not known.</param>
+/// <summary>A position in a member's change log.</summary>
+/// <param name="Member">The index of the member that owns the log.</param>
+/// <param name="Log">The random ID of the log.</param>
+/// <param name="Next">The position of the first entry that has not been processed.</param>
 internal readonly record struct LogPlace(int Member, ulong Log, long Next);

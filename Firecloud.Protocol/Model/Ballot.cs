@@ -2,28 +2,40 @@ using System.Runtime.InteropServices;
 
 namespace Firecloud.Protocol;
 
-/// <summary>The right to give versions in one shard: ordered by epoch, then round, node, boot.</summary>
-/// <param name="Epoch">The configuration that the ballot belongs to; 0 only in <see cref="None"/>.</param>
-/// <param name="Round">Grows with every take-over; at most <see cref="LastRound"/>.</param>
-/// <param name="Node">The member that took it: its index in the configuration.</param>
-/// <param name="Boot">Drawn at random at every start of a coordinator, so that no ballot is used by two lives of a node.</param>
-/// <remarks>protocol.md section 3. Ballots as in Paxos, without a log: CASPaxos (Rystsov 2018).</remarks>
-[StructLayout(LayoutKind.Auto)] // without gaps: each record has several
+/// <summary>
+/// A Paxos ballot, which entitles a coordinator to assign versions in one shard. Ballots are ordered by epoch, round, node and
+/// boot ID.
+/// </summary>
+/// <param name="Epoch">
+/// The epoch of the configuration that the ballot belongs to. The epoch is 0 only in <see cref="None"/>.
+/// </param>
+/// <param name="Round">A number that increases with every takeover of the shard, up to <see cref="LastRound"/>.</param>
+/// <param name="Node">The member index of the coordinator that created the ballot.</param>
+/// <param name="Boot">
+/// A random ID that a coordinator generates at every start, so that a restarted node never reuses a ballot.
+/// </param>
+/// <remarks>
+/// Ballots are used as in CASPaxos (Rystsov 2018), a variant of Paxos without a log. See "Replica state" in docs/protocol.md.
+/// </remarks>
+// Automatic layout avoids padding, which matters because each record contains several ballots.
+[StructLayout(LayoutKind.Auto)]
 public readonly record struct Ballot(uint Epoch, ulong Round, int Node, ulong Boot) : IComparable<Ballot>
 {
-    /// <summary>The highest round there is: 62 bits. A million take-overs a second use them up in 146,000 years.</summary>
+    /// <summary>
+    /// The maximum round number, which has 62 bits. At one million takeovers per second, the range lasts 146,000 years.
+    /// </summary>
     public const ulong LastRound = (1UL << 62) - 1;
 
     /// <summary>
-    /// Rounds by which one request of a client may lift a shard. A million such requests a second would need 142 years for all
-    /// rounds there are.
+    /// The maximum number of rounds by which one client request may raise a shard's ballot. At one million such requests per
+    /// second, the range of rounds lasts 142 years.
     /// </summary>
     public const ulong MostLifted = 1024;
 
-    /// <summary>Below every ballot that was ever taken.</summary>
+    /// <summary>Gets the empty ballot, which is lower than every real ballot.</summary>
     public static Ballot None => default;
 
-    /// <summary>True for <see cref="None"/>.</summary>
+    /// <summary>Gets a value indicating whether this ballot is <see cref="None"/>.</summary>
     public bool IsNone => Epoch == 0;
 
     /// <inheritdoc/>
@@ -39,18 +51,18 @@ public readonly record struct Ballot(uint Epoch, ulong Round, int Node, ulong Bo
         return order != 0 ? order : Boot.CompareTo(other.Boot);
     }
 
-    /// <summary>Lower than.</summary>
+    /// <summary>Returns true if the left ballot is lower than the right ballot.</summary>
     public static bool operator <(Ballot left, Ballot right) => left.CompareTo(right) < 0;
 
-    /// <summary>Higher than.</summary>
+    /// <summary>Returns true if the left ballot is higher than the right ballot.</summary>
     public static bool operator >(Ballot left, Ballot right) => left.CompareTo(right) > 0;
 
-    /// <summary>Not higher than.</summary>
+    /// <summary>Returns true if the left ballot is lower than or equal to the right ballot.</summary>
     public static bool operator <=(Ballot left, Ballot right) => left.CompareTo(right) <= 0;
 
-    /// <summary>Not lower than.</summary>
+    /// <summary>Returns true if the left ballot is higher than or equal to the right ballot.</summary>
     public static bool operator >=(Ballot left, Ballot right) => left.CompareTo(right) >= 0;
 
-    /// <summary>epoch.round.node.boot, the boot in hexadecimal.</summary>
+    /// <summary>Returns the ballot in the format epoch.round.node.boot, with the boot ID in hexadecimal.</summary>
     public override string ToString() => IsNone ? "none" : $"{Epoch}.{Round}.{Node}.{Boot:x}";
 }

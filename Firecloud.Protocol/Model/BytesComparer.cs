@@ -2,7 +2,10 @@ using System.Diagnostics.CodeAnalysis;
 
 namespace Firecloud.Protocol;
 
-/// <summary>Equality of bytes, for tables that whoever likes can fill; also looked up by a part of an array.</summary>
+/// <summary>
+/// Compares byte arrays by content and supports lookups by span. The hash resists hash flooding, so the comparer is safe for keys
+/// that clients choose.
+/// </summary>
 internal sealed class BytesComparer : IEqualityComparer<byte[]>, IAlternateEqualityComparer<ReadOnlySpan<byte>, byte[]>
 {
     public static readonly BytesComparer Instance = new();

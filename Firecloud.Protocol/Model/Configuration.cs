@@ -1,77 +1,89 @@
 namespace Firecloud.Protocol;
 
-/// <summary>One member of the replica group.</summary>
-/// <param name="Host">Host name or address, as every node writes it.</param>
-/// <param name="Port">UDP port, 1 to 65535.</param>
+/// <summary>A member of the replica group, identified by its address.</summary>
+/// <param name="Host">The host name or IP address, which must be spelled identically on every node.</param>
+/// <param name="Port">The UDP port, from 1 to 65535.</param>
 public sealed record Member(string Host, int Port)
 {
-    /// <summary>Stands in a place that is empty.</summary>
+    /// <summary>The placeholder for a vacant member slot.</summary>
     internal static readonly Member Nobody = new("", 0);
 
     /// <summary>
-    /// The epoch in which it came to its place. Who had the place before is another member, also with this address: its
-    /// memory must not vote any more.
+    /// Gets the epoch in which the member took its slot. An earlier occupant of the slot is a different member, even if it had
+    /// the same address, and its store must no longer vote.
     /// </summary>
     internal uint Since { get; init; } = Configuration.FirstEpoch;
 
-    /// <summary>host:port.</summary>
+    /// <summary>Returns the address in the format host:port.</summary>
     public override string ToString() => $"{Host}:{Port}";
 
-    /// <summary>True for the same address, whoever is there.</summary>
+    /// <summary>Returns true if both members have the same host and port, regardless of when they joined.</summary>
     internal bool IsAt(Member other) => Host == other.Host && Port == other.Port;
 
-    /// <summary>Of two members that had one place after the other: true for the same one, be it at another address.</summary>
+    /// <summary>
+    /// Returns true if this member is the same as the given earlier occupant of its slot, and therefore has the same store. The
+    /// address may have changed.
+    /// </summary>
     internal bool HasMemoryOf(Member before) => this != Nobody && before != Nobody && Since == before.Since;
 }
 
-/// <summary>Members, votes, shards: the record that everything else is relative to. Immutable.</summary>
-/// <remarks>protocol.md sections 2 and 9.</remarks>
+/// <summary>
+/// An immutable cluster configuration, which consists of the members, their votes, the shard count and the epoch.
+/// </summary>
+/// <remarks>See "Voting" and "Reconfiguration" in docs/protocol.md.</remarks>
 public sealed class Configuration
 {
     /// <summary>The epoch of a cluster's first configuration.</summary>
     public const uint FirstEpoch = 1;
 
-    /// <summary>Creates a configuration.</summary>
-    /// <param name="members">In the same order on every node; the place is the member's index.</param>
-    /// <param name="votes">One entry per member.</param>
-    /// <param name="shards">Hash slots, 1 to 65536; fixed for the life of the cluster.</param>
-    /// <param name="epoch">From <see cref="FirstEpoch"/>.</param>
-    /// <exception cref="ArgumentException">Values that can't work together; the message says which.</exception>
+    /// <summary>Creates and validates a configuration.</summary>
+    /// <param name="members">
+    /// The members, in the same order on every node. A member's position in the list is its member index.
+    /// </param>
+    /// <param name="votes">The votes, with one entry per member.</param>
+    /// <param name="shards">The number of shards, from 1 to 65536. The number is fixed for the lifetime of the cluster.</param>
+    /// <param name="epoch">The epoch of the configuration, starting at <see cref="FirstEpoch"/>.</param>
+    /// <exception cref="ArgumentException">
+    /// The member and vote counts differ, two members have the same address, or the shard count is out of range.
+    /// </exception>
     public Configuration(IReadOnlyList<Member> members, Votes votes, int shards, uint epoch = FirstEpoch)
     {
         if (members.Count != votes.Members)
         {
             throw new ArgumentException(
-                $"{members.Count} members and {votes.Members} votes were given; give one vote count per member."
+                $"The configuration has {members.Count} members but {votes.Members} vote counts. Specify one vote count per member."
             );
         }
         var twice = members.Where(m => m != Member.Nobody).GroupBy(m => m.ToString()).FirstOrDefault(g => g.Count() > 1);
         if (twice is not null)
-            throw new ArgumentException($"Two members have the address {twice.Key}; every member needs its own.");
+            throw new ArgumentException($"Two members have the address {twice.Key}. Each member needs a unique address.");
         if (shards is < 1 or > 65536)
-            throw new ArgumentException($"{shards} shards were given; 1 to 65536 are allowed.");
+            throw new ArgumentException($"The shard count is {shards}, but it must be between 1 and 65536.");
         Members = members;
         Votes = votes;
         Shards = shards;
         Epoch = epoch;
     }
 
-    /// <summary>The members, by index. Where one was removed <see cref="Member.Nobody"/> stands.</summary>
+    /// <summary>Gets the members by member index. The slot of a removed member contains <see cref="Member.Nobody"/>.</summary>
     public IReadOnlyList<Member> Members { get; }
 
-    /// <summary>Their votes.</summary>
+    /// <summary>Gets the votes of the members.</summary>
     public Votes Votes { get; }
 
-    /// <summary>Number of hash slots.</summary>
+    /// <summary>Gets the number of shards that keys are hashed to.</summary>
     public int Shards { get; }
 
-    /// <summary>Grows with every change.</summary>
+    /// <summary>Gets the epoch, which increases with every change of the members or votes.</summary>
     public uint Epoch { get; }
 
-    /// <summary>How far a member is from being the preferred owner of a shard: 0 is the first choice.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="member">The member.</param>
-    /// <remarks>The master first (its votes need only the fastest single answer), then the others, turned by the shard.</remarks>
+    /// <summary>Returns a member's rank in the preference order for owning a shard. Rank 0 is the most preferred.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="member">The member index.</param>
+    /// <remarks>
+    /// The master ranks first, because its extra vote lets it reach a quorum with the single fastest response. The order of the
+    /// other members is rotated by the shard index.
+    /// </remarks>
     public int Rank(int shard, int member)
     {
         var master = Votes.Master;
@@ -82,9 +94,11 @@ public sealed class Configuration
         return (master < 0 ? 0 : 1) + (place + shard) % others;
     }
 
-    /// <summary>The most preferred owner of a shard among some members, or -1 where there is none.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="among">Bit i is member i.</param>
+    /// <summary>
+    /// Returns the index of the most preferred owner of a shard among the candidates, or -1 if there are no candidates.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="among">The candidates, as a bit mask in which bit i represents member i.</param>
     public int Preferred(int shard, uint among)
     {
         var best = -1;
@@ -96,24 +110,29 @@ public sealed class Configuration
         return best;
     }
 
-    /// <summary>Who holds a shard, or will: the most preferred member where the ballot is none of this epoch.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="highest">The highest ballot seen in it.</param>
-    /// <param name="among">Who may hold it next. Bit i is member i.</param>
+    /// <summary>
+    /// Returns the index of the member that owns a shard according to the given ballot. If the ballot is from another epoch,
+    /// returns the most preferred candidate.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="highest">The highest ballot that has been seen for the shard.</param>
+    /// <param name="among">The candidates for the next owner, as a bit mask in which bit i represents member i.</param>
     internal int Holder(int shard, Ballot highest, uint among) => highest.Epoch == Epoch ? highest.Node : Preferred(shard, among);
 
-    /// <summary>True when the member with this address has this place, since whenever.</summary>
+    /// <summary>
+    /// Returns true if the given slot is occupied by a member with the given address, regardless of when that member joined.
+    /// </summary>
     internal bool Has(Member member, int place) => place < Members.Count && Members[place].IsAt(member);
 
-    /// <summary>Another epoch of the same cluster.</summary>
-    /// <param name="members">By place; up to 8.</param>
-    /// <param name="votes">By place.</param>
-    /// <param name="epoch">Its number.</param>
+    /// <summary>Creates a configuration for another epoch of the same cluster.</summary>
+    /// <param name="members">The members, indexed by slot. At most 8 slots are allowed.</param>
+    /// <param name="votes">The number of votes of each slot.</param>
+    /// <param name="epoch">The epoch of the new configuration.</param>
     internal Configuration With(IReadOnlyList<Member> members, IReadOnlyList<int> votes, uint epoch) =>
         Of(members, votes, Shards, epoch);
 
-    /// <summary>A configuration of which some places may be free.</summary>
-    /// <exception cref="ArgumentException">Values that can't work together; the message says which.</exception>
+    /// <summary>Creates a configuration that may contain vacant slots.</summary>
+    /// <exception cref="ArgumentException">The members, votes or shard count are invalid, or a vacant slot has votes.</exception>
     internal static Configuration Of(IReadOnlyList<Member> members, IReadOnlyList<int> votes, int shards, uint epoch)
     {
         var there = 0u;
@@ -122,12 +141,12 @@ public sealed class Configuration
             if (members[i] != Member.Nobody)
                 there |= 1u << i;
             else if (i < votes.Count && votes[i] != 0)
-                throw new ArgumentException($"Place {i} is free and has {votes[i]} votes.");
+                throw new ArgumentException($"Member slot {i} is vacant but has {votes[i]} votes. A vacant slot must have no votes.");
         }
         return new Configuration(members, new Votes(votes, there), shards, epoch);
     }
 
-    /// <summary>For example epoch 3: a:1=2, b:1=1, a free place.</summary>
+    /// <summary>Returns a description such as "epoch 3: a:1=2, b:1=1, vacant".</summary>
     public override string ToString() =>
-        $"epoch {Epoch}: " + string.Join(", ", Members.Select((m, i) => m == Member.Nobody ? "a free place" : $"{m}={Votes[i]}"));
+        $"epoch {Epoch}: " + string.Join(", ", Members.Select((m, i) => m == Member.Nobody ? "vacant" : $"{m}={Votes[i]}"));
 }

@@ -1,41 +1,46 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// What a cluster has decided of its members: who they are now, and who they are to be. A reserved key holds it (protocol.md
-/// section 9).
+/// The replicated membership state of a cluster, which consists of the current configuration and the target of any change in
+/// progress. The record is stored under a reserved key.
 /// </summary>
-/// <param name="Configuration">Who votes now.</param>
+/// <param name="Configuration">The configuration that is currently in effect.</param>
 internal sealed record ConfigurationRecord(Configuration Configuration)
 {
-    /// <summary>Where it is kept.</summary>
+    /// <summary>The reserved key under which the record is stored.</summary>
     public static readonly Key Key = ReservedKeys.Create("configuration");
 
-    /// <summary>Grows with each change that leaves the votes as they are, and begins anew with each epoch.</summary>
+    /// <summary>
+    /// Gets the revision, which increases with each update within an epoch and restarts at 0 in each new epoch.
+    /// </summary>
     public uint Revision { get; init; }
 
     /// <summary>
-    /// Votes of earlier epochs by which some record may still be chosen, and by no later ones. Every configuration that
-    /// follows has to meet all of them, until a sweep has settled them.
+    /// Gets the vote distributions of earlier epochs that may still be the only ones under which some record is chosen. The
+    /// quorums of every later configuration must intersect their quorums until all keys have been re-replicated.
     /// </summary>
     public IReadOnlyList<Votes> Unsettled { get; init; } = [];
 
-    /// <summary>Members and votes as an operator wants them; null where they are so. Of its epoch nothing is read.</summary>
+    /// <summary>
+    /// Gets the members and votes that the operator requested, or null if no change is pending. The epoch of this configuration
+    /// is ignored.
+    /// </summary>
     public Configuration? Goal { get; init; }
 
-    /// <summary>Something is still to be done: a step, or a sweep.</summary>
+    /// <summary>Gets a value indicating whether a membership change step or a re-replication is still pending.</summary>
     public bool IsUnderWay => Goal is not null || Unsettled.Count > 0;
 
-    /// <summary>True when this one was decided later.</summary>
-    /// <param name="other">Another one of the same cluster; null is older than all.</param>
+    /// <summary>Returns true if this record was committed later than <paramref name="other"/>.</summary>
+    /// <param name="other">Another record of the same cluster. Null is treated as older than any record.</param>
     public bool IsNewerThan(ConfigurationRecord? other) =>
         other is null || IsNewerThan(other.Configuration.Epoch, other.Revision);
 
-    /// <summary>True when this one was decided later than one of this epoch and revision.</summary>
+    /// <summary>Returns true if this record was committed later than the record with the given epoch and revision.</summary>
     public bool IsNewerThan(uint epoch, uint revision) => (Configuration.Epoch, Revision).CompareTo((epoch, revision)) > 0;
 
-    /// <summary>The record of the next epoch.</summary>
-    /// <param name="members">By place.</param>
-    /// <param name="votes">By place.</param>
+    /// <summary>Creates the record for the next epoch with the given members and votes.</summary>
+    /// <param name="members">The members of the next epoch, indexed by slot.</param>
+    /// <param name="votes">The number of votes of each slot in the next epoch.</param>
     public ConfigurationRecord Next(IReadOnlyList<Member> members, IReadOnlyList<int> votes)
     {
         var next = Configuration.With(members, votes, Configuration.Epoch + 1);
@@ -49,8 +54,8 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
     }
 
     /// <summary>
-    /// The same members and votes in a later epoch: what is written in it is newer than everything before. As the votes are the
-    /// same, each quorum of one is one of the other.
+    /// Creates a record with the same members and votes in a later epoch, so that new versions are higher than all earlier ones.
+    /// The quorums do not change, so any number of epochs may be skipped.
     /// </summary>
     public ConfigurationRecord In(uint epoch) =>
         this with
@@ -59,7 +64,9 @@ internal sealed record ConfigurationRecord(Configuration Configuration)
             Revision = 0,
         };
 
-    /// <summary>True when the next epoch may have these votes now: each quorum of them meets every one that may still
-    /// count.</summary>
+    /// <summary>
+    /// Returns true if the next epoch can safely use the given votes. Each of their quorums must intersect every quorum of the
+    /// current and the unsettled votes.
+    /// </summary>
     public bool MayBecome(Votes votes) => votes.Meets(Configuration.Votes) && Unsettled.All(votes.Meets);
 }

@@ -1,27 +1,27 @@
-// Decimals.cs - adds decimal numbers that are kept as text.
+// Addition is exact up to 28 significant digits, and longer numbers are rounded. Both operands and the sum must be between -10^28
+// and 10^28. The sum is rounded to 17 decimal places (half to even) and formatted without an exponent or trailing zeros, like the
+// result of INCRBYFLOAT in Redis.
 //
-// RANGE    Numbers are added exactly as far as 28 digits reach: both numbers and the sum lie within -10^28 and
-//          10^28, what has more digits is rounded. The sum is rounded to 17 digits behind the point (half to even) and written
-//          without exponent and without zeros at its end, as INCRBYFLOAT of Redis writes it. That one computes with floating
-//          point of 64 bits of mantissa on most machines: its last digits may differ, and numbers beyond 10^28 are refused here.
+// On most machines, Redis uses floating-point numbers with a 64-bit mantissa. Its last digits may therefore differ, and it
+// accepts numbers beyond 10^28.
 using System.Globalization;
 using System.Text;
 
 namespace Firecloud.Protocol;
 
-/// <summary>Decimal numbers as text; the file's head has the limits.</summary>
+/// <summary>Parses and adds decimal numbers that are stored as ASCII text, within the range of -10^28 to 10^28.</summary>
 internal static class Decimals
 {
     private const decimal Most = 1e28m;
-    private const int Behind = 17; // digits behind the point
+    private const int Behind = 17;
     private const NumberStyles Style =
         NumberStyles.AllowLeadingSign | NumberStyles.AllowDecimalPoint | NumberStyles.AllowExponent;
 
-    /// <summary>Adds two numbers.</summary>
-    /// <param name="value">One of them as text; null counts as 0.</param>
-    /// <param name="addend">The other one.</param>
+    /// <summary>Adds two decimal numbers that are given as ASCII text.</summary>
+    /// <param name="value">The current value as text, or null for 0.</param>
+    /// <param name="addend">The number to add, as text.</param>
     /// <param name="sum">The sum as text.</param>
-    /// <returns>False where one is no number, or one or the sum is out of range.</returns>
+    /// <returns>False if an operand is not a number, or if an operand or the sum is out of range.</returns>
     public static bool TryAdd(byte[]? value, byte[] addend, out byte[] sum)
     {
         sum = [];
@@ -35,9 +35,11 @@ internal static class Decimals
         return true;
     }
 
-    /// <summary>Reads one: a sign, digits with or without a point, an exponent; nothing around it.</summary>
+    /// <summary>
+    /// Parses a decimal number with an optional sign, decimal point and exponent. Surrounding whitespace is not allowed.
+    /// </summary>
     public static bool TryRead(ReadOnlySpan<byte> text, out decimal number) =>
         decimal.TryParse(text, Style, CultureInfo.InvariantCulture, out number)
         && Math.Abs(number) <= Most
-        && !text.Contains((byte)0); // the parser forgives zero bytes at the end
+        && !text.Contains((byte)0); // decimal.TryParse would otherwise accept trailing NUL bytes.
 }

@@ -2,26 +2,32 @@ using System.Globalization;
 
 namespace Firecloud.Protocol;
 
-/// <summary>The place of a record in its key's order: by ballot, then by the owner's sequence under that ballot.</summary>
-/// <param name="Ballot">The ballot it was given under.</param>
-/// <param name="Sequence">Grows with every version that its coordinator gives, in any shard; 0 only in <see cref="None"/> and
-/// just below a first version.</param>
-/// <remarks>protocol.md section 3. Versions of a key only grow, also across its deletion.</remarks>
+/// <summary>
+/// The version of a record. Versions are ordered by ballot, and then by the sequence number that the shard owner assigned.
+/// </summary>
+/// <param name="Ballot">The ballot under which the version was assigned.</param>
+/// <param name="Sequence">
+/// A number that increases with every version that the coordinator assigns in any shard. It is 0 only in <see cref="None"/> and
+/// in the predecessor of a coordinator's first version.
+/// </param>
+/// <remarks>
+/// The versions of a key only increase, even if the key is deleted and created again. See "Replica state" in docs/protocol.md.
+/// </remarks>
 public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : IComparable<EntryVersion>
 {
-    /// <summary>The version of a key that is not held.</summary>
+    /// <summary>Gets the empty version, which represents a key that has no record.</summary>
     public static EntryVersion None => default;
 
     /// <summary>
-    /// What a version that can't be is read as: no coordinator draws the largest boot, so nothing ever has it, and it can be
-    /// passed on.
+    /// Gets a well-formed version that no record can have, because no coordinator uses the maximum boot ID. Decoders substitute
+    /// it for an invalid version, so that the request can still be forwarded.
     /// </summary>
     internal static EntryVersion Never => new(new Ballot(1, Ballot.LastRound, 0, ulong.MaxValue), ulong.MaxValue);
 
-    /// <summary>True for <see cref="None"/>.</summary>
+    /// <summary>Gets a value indicating whether this version is <see cref="None"/>.</summary>
     public bool IsNone => Ballot.IsNone;
 
-    /// <summary>Just below this one, above all others below it.</summary>
+    /// <summary>Gets the version that immediately precedes this version under the same ballot.</summary>
     internal EntryVersion Before => this with { Sequence = Sequence - 1 };
 
     /// <inheritdoc/>
@@ -31,25 +37,27 @@ public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : ICom
         return order != 0 ? order : Sequence.CompareTo(other.Sequence);
     }
 
-    /// <summary>Older than.</summary>
+    /// <summary>Returns true if the left version is older than the right version.</summary>
     public static bool operator <(EntryVersion left, EntryVersion right) => left.CompareTo(right) < 0;
 
-    /// <summary>Newer than.</summary>
+    /// <summary>Returns true if the left version is newer than the right version.</summary>
     public static bool operator >(EntryVersion left, EntryVersion right) => left.CompareTo(right) > 0;
 
-    /// <summary>Not newer than.</summary>
+    /// <summary>Returns true if the left version is older than or equal to the right version.</summary>
     public static bool operator <=(EntryVersion left, EntryVersion right) => left.CompareTo(right) <= 0;
 
-    /// <summary>Not older than.</summary>
+    /// <summary>Returns true if the left version is newer than or equal to the right version.</summary>
     public static bool operator >=(EntryVersion left, EntryVersion right) => left.CompareTo(right) >= 0;
 
-    /// <summary>The later of two.</summary>
+    /// <summary>Returns the newer of two versions.</summary>
     public static EntryVersion Max(EntryVersion left, EntryVersion right) => left >= right ? left : right;
 
-    /// <summary>epoch.round.node.boot.sequence, or "none"; <see cref="TryParse"/> reads it back.</summary>
+    /// <summary>
+    /// Returns the version in the format epoch.round.node.boot.sequence, or "none". <see cref="TryParse"/> parses this format.
+    /// </summary>
     public override string ToString() => IsNone ? "none" : $"{Ballot}.{Sequence}";
 
-    /// <summary>Text of 58 characters; compared as text, or byte by byte, these are in the order of versions.</summary>
+    /// <summary>Returns the version as a string of 58 hexadecimal digits whose ordinal order equals the version order.</summary>
     internal string ToToken() =>
         string.Create(
             CultureInfo.InvariantCulture,
@@ -57,20 +65,21 @@ public readonly record struct EntryVersion(Ballot Ballot, ulong Sequence) : ICom
         );
 
     /// <summary>
-    /// Why no record of any cluster can have this version, or null. Who asks may know of members and epochs that are new here.
+    /// Gets the reason why no record of any cluster can have this version, or null if the version is valid. Unknown members and
+    /// epochs are allowed, because the requester may have a newer configuration.
     /// </summary>
     internal string? Wrong =>
         IsNone ? null
         : Ballot.Node is < 0 or >= Votes.MaxMembers
-            ? $"The version {this} names member {Ballot.Node}; there are members 0 to {Votes.MaxMembers - 1}."
+            ? $"The version {this} refers to member {Ballot.Node}, but member indexes range from 0 to {Votes.MaxMembers - 1}."
         : Ballot.Round > Ballot.LastRound
-            ? $"The version {this} has round {Ballot.Round}; at most {Ballot.LastRound} is possible."
+            ? $"The version {this} has round {Ballot.Round}, but the maximum is {Ballot.LastRound}."
         : null;
 
-    /// <summary>Reads what <see cref="ToString"/> wrote.</summary>
-    /// <param name="text">For example 1.4.0.9f3c.17, or none.</param>
-    /// <param name="version">The version; <see cref="None"/> on failure.</param>
-    /// <returns>False when the text is not a version.</returns>
+    /// <summary>Parses a version in the format that <see cref="ToString"/> returns.</summary>
+    /// <param name="text">The text to parse, for example "1.4.0.9f3c.17" or "none".</param>
+    /// <param name="version">The parsed version, or <see cref="None"/> if parsing fails.</param>
+    /// <returns>True if the text is a valid version.</returns>
     public static bool TryParse(string? text, out EntryVersion version)
     {
         version = None;

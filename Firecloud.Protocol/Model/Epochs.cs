@@ -2,7 +2,7 @@ namespace Firecloud.Protocol;
 
 /// <summary>
 /// Computes how many epochs to skip after a forced recovery or a restore. In both cases, versions may have been issued that the
-/// cluster no longer knows of, and new versions must be higher (protocol.md section 9, "Epoch jumps").
+/// cluster no longer knows of, and new versions must be higher (see "Epoch jumps" in docs/protocol.md).
 /// </summary>
 internal static class Epochs
 {

@@ -2,30 +2,38 @@ using System.Runtime.InteropServices;
 
 namespace Firecloud.Protocol;
 
-/// <summary>Places in dictionaries for what others choose: keys, and numbers of requests and gateways. By a hash with a secret of
-/// this process, or whoever likes could put thousands into one place, and every look at it would go through all of them (Crosby
-/// and Wallach 2003).</summary>
+/// <summary>
+/// Computes hash codes for dictionary keys that remote peers choose, such as keys, request IDs and gateway IDs. The hash uses a
+/// per-process secret to prevent hash flooding, in which an attacker forces many entries into one bucket (Crosby and Wallach
+/// 2003).
+/// </summary>
 internal static class FloodProof
 {
     private static readonly ulong FirstSecret = Secret("first");
     private static readonly ulong SecondSecret = Secret("second");
 
-    /// <summary>The place of some bytes: .NET's hash of text, which is made for this (Marvin).</summary>
-    /// <param name="bytes">Any.</param>
+    /// <summary>
+    /// Returns a hash code for a byte sequence. The method uses .NET's randomized string hash (Marvin), which is designed to
+    /// resist hash flooding.
+    /// </summary>
+    /// <param name="bytes">The bytes to hash.</param>
     public static int HashOf(ReadOnlySpan<byte> bytes)
     {
         var odd = (bytes.Length & 1) == 0 ? 0 : 1 + bytes[^1];
         return string.GetHashCode(MemoryMarshal.Cast<byte, char>(bytes)) + odd;
     }
 
-    /// <summary>The place of two numbers: the middle of a product of both, each hidden by a secret.</summary>
+    /// <summary>
+    /// Returns a hash code for two numbers. Each number is masked with a secret, and the halves of their 128-bit product are
+    /// combined.
+    /// </summary>
     public static int HashOf(ulong first, ulong second)
     {
         var high = Math.BigMul(first ^ FirstSecret, second ^ SecondSecret, out var low);
         return (int)((high ^ low) >> 32);
     }
 
-    // .NET hashes text otherwise in each process.
+    // String hash codes are randomized per process in .NET, so they can serve as a source of secrets.
     private static ulong Secret(string name) =>
         ((ulong)(uint)name.GetHashCode(StringComparison.Ordinal) << 32)
         | (uint)(name + "'s rest").GetHashCode(StringComparison.Ordinal);

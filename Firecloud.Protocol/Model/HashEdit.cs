@@ -1,24 +1,25 @@
-// HashEdit.cs - what the changes of UpdateChange.Hash… make of a hash. Both the hash and the fields that a change names are in
-// order, so one pass merges them.
 using System.Buffers;
 using System.Globalization;
 using System.Text;
 
 namespace Firecloud.Protocol;
 
-/// <summary>Changes fields of a hash.</summary>
+/// <summary>
+/// Applies field changes to a hash value. The stored fields and the changed fields are both sorted by name, so they are merged in
+/// a single pass.
+/// </summary>
 internal static class HashEdit
 {
-    /// <summary>True for a change of fields.</summary>
+    /// <summary>Returns true if the change modifies the fields of a hash.</summary>
     public static bool Is(UpdateChange change) => change is >= UpdateChange.HashSet and <= UpdateChange.HashAddDecimal;
 
-    /// <summary>What is wrong with the fields that a change names, or null.</summary>
-    /// <param name="change">A change of fields.</param>
-    /// <param name="fields">As a hash.</param>
+    /// <summary>Validates the fields of a hash change. Returns an error message, or null if the fields are valid.</summary>
+    /// <param name="change">The kind of hash change.</param>
+    /// <param name="fields">The fields to change, encoded as a hash value.</param>
     public static string? Wrong(UpdateChange change, ReadOnlySpan<byte> fields)
     {
         if (!HashValue.IsHash(fields))
-            return $"{change} without fields.";
+            return $"{change} requires at least one field.";
         if (change is UpdateChange.HashSet or UpdateChange.HashRemove)
             return null;
         var each = new HashFields(fields);
@@ -29,18 +30,18 @@ internal static class HashEdit
             UpdateChange.HashAddDecimal => Decimals.TryRead(each.Value, out _),
             _ => true,
         };
-        return !isNumber ? $"{change} of what is no number."
-            : each.Next() ? $"{change} takes one field."
+        return !isNumber ? $"{change} requires a numeric field value."
+            : each.Next() ? $"{change} accepts only one field."
             : null;
     }
 
-    /// <summary>Changes a hash.</summary>
-    /// <param name="change">A change of fields.</param>
-    /// <param name="before">The hash; null for none.</param>
-    /// <param name="fields">The fields that it names, as a hash.</param>
-    /// <param name="after">The hash that is left; null for none.</param>
-    /// <param name="number">Fields that are new, or removed; the sum of a HashAdd.</param>
-    /// <returns>Applied, or why nothing is changed.</returns>
+    /// <summary>Applies a field change to a hash and produces the new hash value.</summary>
+    /// <param name="change">The kind of hash change.</param>
+    /// <param name="before">The current hash value, or null if the key does not exist.</param>
+    /// <param name="fields">The fields to change, encoded as a hash value.</param>
+    /// <param name="after">The resulting hash value, or null if no fields remain.</param>
+    /// <param name="number">The number of added or removed fields, or the sum for <see cref="UpdateChange.HashAdd"/>.</param>
+    /// <returns><see cref="Outcome.Applied"/>, or the reason why the hash is unchanged.</returns>
     public static Outcome Apply(UpdateChange change, byte[]? before, byte[] fields, out byte[]? after, out long number)
     {
         (after, number) = (null, 0);

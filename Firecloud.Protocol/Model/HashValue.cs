@@ -1,28 +1,30 @@
-// HashValue.cs - a hash: fields with values under one key. It is the bytes of one value, so replicas, backups and digests know
-// nothing of it; the owner changes it field by field (HashEdit.cs).
+// A Redis-style hash (a map from field names to values) is stored as one ordinary value, so replicas, backups and digests need no
+// special handling. The shard owner modifies individual fields (see HashEdit.cs).
 //
-// FORM   8 bytes that mark it; then of each field the name and the value, each behind its length in 4 bytes, the lowest first.
-//        Names ascend, byte by byte, and none comes twice: the same fields are the same bytes, and a change passes over them
-//        once.
-// MARK   a value that somebody writes in this form is a hash. Any other one is a string, also where it begins with the mark.
+// The encoding starts with an 8-byte marker. Each field follows as a name and a value, each prefixed with its 4-byte
+// little-endian length. Names are unique and sorted in ascending byte order, so equal hashes have equal bytes and a change needs
+// only one pass.
+//
+// Any value in exactly this format is treated as a hash, regardless of how it was written. Every other value is a string, even if
+// it starts with the marker.
 using System.Buffers;
 using System.Buffers.Binary;
 
 namespace Firecloud.Protocol;
 
-/// <summary>Writes hashes, and tells them from other values.</summary>
+/// <summary>Encodes hash values and distinguishes them from string values.</summary>
 internal static class HashValue
 {
     private const int LengthBytes = 4;
 
-    /// <summary>What each hash begins with.</summary>
+    /// <summary>Gets the 8-byte marker with which every encoded hash starts.</summary>
     public static ReadOnlySpan<byte> Mark => "\0FCHASH\u0001"u8;
 
-    /// <summary>The order of fields.</summary>
+    /// <summary>Gets a comparer that sorts field names in ascending byte order.</summary>
     public static IComparer<byte[]> ByName { get; } = Comparer<byte[]>.Create((a, b) => a.AsSpan().SequenceCompareTo(b));
 
-    /// <summary>True for a hash: whole, and with a field at least.</summary>
-    /// <param name="value">Any bytes; none stand for an absent value.</param>
+    /// <summary>Returns true if the value is a well-formed hash with at least one field.</summary>
+    /// <param name="value">The value to test. An empty span represents an absent value.</param>
     public static bool IsHash(ReadOnlySpan<byte> value)
     {
         if (!value.StartsWith(Mark) || value.Length == Mark.Length)
@@ -39,8 +41,8 @@ internal static class HashValue
         return true;
     }
 
-    /// <summary>A hash of these fields.</summary>
-    /// <param name="fields">One at least, in any order; of those with one name the last counts.</param>
+    /// <summary>Encodes the given fields as a hash value.</summary>
+    /// <param name="fields">One or more fields in any order. If a name occurs more than once, the last value is used.</param>
     public static byte[] Of(IEnumerable<(byte[] Name, byte[] Value)> fields)
     {
         var sorted = new SortedDictionary<byte[], byte[]>(ByName);
@@ -54,17 +56,20 @@ internal static class HashValue
         return output.WrittenSpan.ToArray();
     }
 
-    /// <summary>Writes a field behind those before it in the order.</summary>
-    /// <param name="output">Begins with <see cref="Mark"/>.</param>
-    /// <param name="name">Its name.</param>
-    /// <param name="value">Its value.</param>
+    /// <summary>Appends a field to an encoded hash. Fields must be appended in ascending name order.</summary>
+    /// <param name="output">The buffer to append to, which must already start with <see cref="Mark"/>.</param>
+    /// <param name="name">The field name.</param>
+    /// <param name="value">The field value.</param>
     public static void Write(ArrayBufferWriter<byte> output, ReadOnlySpan<byte> name, ReadOnlySpan<byte> value)
     {
         Put(output, name);
         Put(output, value);
     }
 
-    /// <summary>Takes what stands behind a length.</summary>
+    /// <summary>
+    /// Reads a length-prefixed byte sequence and advances <paramref name="rest"/> past it. Returns false if the input is
+    /// truncated.
+    /// </summary>
     internal static bool TryTake(scoped ref ReadOnlySpan<byte> rest, out ReadOnlySpan<byte> bytes)
     {
         bytes = default;
@@ -83,8 +88,10 @@ internal static class HashValue
     }
 }
 
-/// <summary>Passes over the fields of a hash, by name.</summary>
-/// <param name="hash">One that <see cref="HashValue.IsHash"/> knows; empty: no fields.</param>
+/// <summary>Enumerates the fields of an encoded hash in ascending name order.</summary>
+/// <param name="hash">
+/// A value for which <see cref="HashValue.IsHash"/> returns true, or an empty span for a hash without fields.
+/// </param>
 internal ref struct HashFields(ReadOnlySpan<byte> hash)
 {
     private ReadOnlySpan<byte> _rest = hash.IsEmpty ? default : hash[HashValue.Mark.Length..];
@@ -92,19 +99,19 @@ internal ref struct HashFields(ReadOnlySpan<byte> hash)
     private ReadOnlySpan<byte> _value;
     private bool _isAtField;
 
-    /// <summary>The field's name.</summary>
+    /// <summary>Gets the name of the current field.</summary>
     public readonly ReadOnlySpan<byte> Name => _name;
 
-    /// <summary>The field's value.</summary>
+    /// <summary>Gets the value of the current field.</summary>
     public readonly ReadOnlySpan<byte> Value => _value;
 
-    /// <summary>Goes to the next one, at first to the first.</summary>
-    /// <returns>False behind the last.</returns>
+    /// <summary>Advances to the next field. The first call advances to the first field.</summary>
+    /// <returns>False if there are no more fields.</returns>
     public bool Next() => _isAtField = HashValue.TryTake(ref _rest, out _name) && HashValue.TryTake(ref _rest, out _value);
 
-    /// <summary>Goes on to a field, or stays at it.</summary>
-    /// <param name="name">Its name.</param>
-    /// <returns>False where there is none, or this has passed it.</returns>
+    /// <summary>Advances to the field with the given name, unless that field is already the current one.</summary>
+    /// <param name="name">The name of the field to find.</param>
+    /// <returns>False if the field does not exist or precedes the current position.</returns>
     public bool Find(ReadOnlySpan<byte> name)
     {
         while (_isAtField || Next())

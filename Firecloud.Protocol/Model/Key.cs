@@ -3,14 +3,19 @@ using System.Text;
 
 namespace Firecloud.Protocol;
 
-/// <summary>A key: 1 byte up to the configured limit, any bytes. Not copied; don't change the array afterwards.</summary>
+/// <summary>
+/// A key of the store, which consists of one or more arbitrary bytes. The key wraps its array without copying, so the array must
+/// not be modified afterwards.
+/// </summary>
 public readonly struct Key : IEquatable<Key>
 {
     private readonly byte[]? _bytes;
     private readonly ulong _hash;
 
-    /// <summary>Creates a key around an array.</summary>
-    /// <param name="bytes">The key's bytes; not empty (the edges check that and answer with a sentence).</param>
+    /// <summary>Creates a key that wraps the given array.</summary>
+    /// <param name="bytes">
+    /// The bytes of the key. The array must not be empty, so callers must validate client input first.
+    /// </param>
     public Key(byte[] bytes)
     {
         Invariant.That(bytes.Length > 0);
@@ -18,29 +23,35 @@ public readonly struct Key : IEquatable<Key>
         _hash = XxHash3.HashToUInt64(bytes);
     }
 
-    /// <summary>Creates a key from text, as UTF-8.</summary>
-    /// <param name="text">Not empty.</param>
+    /// <summary>Creates a key from the UTF-8 encoding of a string.</summary>
+    /// <param name="text">The text of the key, which must not be empty.</param>
     public Key(string text)
         : this(Encoding.UTF8.GetBytes(text)) { }
 
-    /// <summary>The key's bytes.</summary>
+    /// <summary>Gets the bytes of the key as a span.</summary>
     public ReadOnlySpan<byte> Span => _bytes;
 
-    /// <summary>The key's bytes, not copied.</summary>
+    /// <summary>Gets the underlying array without copying it.</summary>
     public byte[] Bytes => _bytes ?? [];
 
-    /// <summary>Length in bytes.</summary>
+    /// <summary>Gets the length of the key, in bytes.</summary>
     public int Length => _bytes?.Length ?? 0;
 
-    /// <summary>The hash slot of this key. The same on every node and for the life of the cluster.</summary>
-    /// <param name="shards">Number of shards of the cluster.</param>
-    /// <remarks>XXH3 64 (seed 0), as every node must find it. So whoever likes can make keys that all have the same.</remarks>
+    /// <summary>
+    /// Returns the index of the shard that contains this key. The result is the same on every node for the lifetime of the
+    /// cluster.
+    /// </summary>
+    /// <param name="shards">The number of shards in the cluster.</param>
+    /// <remarks>
+    /// The hash is 64-bit XXH3 with seed 0, because every node must compute the same result. A client can therefore construct
+    /// many keys that map to the same shard.
+    /// </remarks>
     public int Shard(int shards) => (int)((_hash >> 32) % (uint)shards);
 
-    /// <summary>The leaf of its shard's hash tree.</summary>
+    /// <summary>Gets the index of the leaf that contains this key in its shard's Merkle tree.</summary>
     public int Leaf => (int)(_hash >> 8 & (HashTree.Leaves - 1));
 
-    /// <summary>The hash that <see cref="Shard"/> and <see cref="Leaf"/> come from.</summary>
+    /// <summary>Gets the XXH3 hash from which <see cref="Shard"/> and <see cref="Leaf"/> are derived.</summary>
     internal ulong Hash => _hash;
 
     /// <inheritdoc/>
@@ -50,19 +61,22 @@ public readonly struct Key : IEquatable<Key>
     public override bool Equals(object? obj) => obj is Key other && Equals(other);
 
     /// <inheritdoc/>
-    /// <remarks>Another one in each process, and not <see cref="Hash"/>: everybody knows that one.</remarks>
+    /// <remarks>
+    /// The hash code is randomized per process to resist hash flooding. <see cref="Hash"/> is unsuitable here, because an
+    /// attacker can predict it.
+    /// </remarks>
     public override int GetHashCode() => FloodProof.HashOf(Span);
 
-    /// <summary>The order of their bytes.</summary>
+    /// <summary>Gets a comparer that sorts keys in ascending byte order.</summary>
     internal static IComparer<Key> ByBytes { get; } =
         Comparer<Key>.Create((left, right) => left.Span.SequenceCompareTo(right.Span));
 
-    /// <summary>Equality by bytes.</summary>
+    /// <summary>Returns true if both keys contain the same bytes.</summary>
     public static bool operator ==(Key left, Key right) => left.Equals(right);
 
-    /// <summary>Inequality by bytes.</summary>
+    /// <summary>Returns true if the keys contain different bytes.</summary>
     public static bool operator !=(Key left, Key right) => !left.Equals(right);
 
-    /// <summary>The key as UTF-8 text, for logs.</summary>
+    /// <summary>Returns the key decoded as UTF-8, for use in logs.</summary>
     public override string ToString() => Encoding.UTF8.GetString(Span);
 }

@@ -1,27 +1,38 @@
-// KeyTransaction.cs - several operations on one key as one: what they come to is computed on what was read, and written in one
-// update on the condition that the key's version is still the one that was read. Where it is not, the answer tells what is there
-// now, and all is computed anew. So the owner knows nothing of transactions, and others see all of it or nothing.
+// A transaction on a single key uses optimistic concurrency. The operations are evaluated locally against a previously read
+// value, and the result is written in one update that is conditional on the version that was read. If the version has changed,
+// the failed update returns the current value and the caller evaluates the operations again.
+//
+// The shard owner therefore needs no transaction support, and other clients see either all of the effects or none.
 namespace Firecloud.Protocol;
 
-/// <summary>What operations on one key come to, one after the other.</summary>
+/// <summary>
+/// Evaluates a sequence of operations on one key locally and combines their effects into one conditional write.
+/// </summary>
 internal sealed class KeyTransaction
 {
     private readonly OperationResult _seen;
     private Record _record;
     private bool _writes;
 
-    // The expiry that is left, as the last operation that set one says it; it counts from the owner's decision.
+    // The expiration as set by the last operation that changed it. A relative expiration counts from the time at which the owner
+    // applies the write.
     private ExpiryRule _expiry = ExpiryRule.Keep;
     private Operation _expires = Operation.Get;
 
-    /// <param name="seen">A get that returns the expiry, or the "no" of <see cref="Write"/>; its value must be known.</param>
+    /// <param name="seen">
+    /// The current state of the key, including its value and expiration. This is the result of a get or of a <see cref="Write"/>
+    /// whose condition failed.
+    /// </param>
     public KeyTransaction(in OperationResult seen)
     {
         _seen = seen;
         _record = RecordOf(seen.Value, seen.ExpiresAt);
     }
 
-    /// <summary>What is to be written; null where nothing changes. Its "no" is what the next try begins with.</summary>
+    /// <summary>
+    /// Gets the conditional update that commits the transaction, or null if nothing changes. If the condition fails, the result
+    /// of the update is the starting state for the next attempt.
+    /// </summary>
     public Operation? Write
     {
         get
@@ -44,14 +55,18 @@ internal sealed class KeyTransaction
         }
     }
 
-    /// <summary>Runs the next operation.</summary>
-    /// <param name="operation">Any that names no version and no lease: a transaction has a version only when it is written.</param>
-    /// <param name="mostValue">The longest value that may be left, in bytes.</param>
-    /// <param name="wallMs">This node's clock, milliseconds since 1970: judges the expiries that the transaction itself sets.</param>
-    /// <returns>What it would have answered by itself; without a version.</returns>
+    /// <summary>Evaluates the next operation against the transaction's local state.</summary>
+    /// <param name="operation">
+    /// The operation to evaluate. It must not refer to a version or a lease, because intermediate states have no version.
+    /// </param>
+    /// <param name="mostValue">The maximum length of the resulting value, in bytes.</param>
+    /// <param name="wallMs">
+    /// The local wall-clock time in Unix milliseconds, which is used to evaluate expirations that the transaction itself sets.
+    /// </param>
+    /// <returns>The result that the operation would have returned outside a transaction, but without a version.</returns>
     public OperationResult Run(Operation operation, int mostValue, long wallMs)
     {
-        // One that was set to a time that is over
+        // Treat the value as absent if an earlier operation of this transaction set an expiration time that has already passed.
         if (_writes && _expiry == ExpiryRule.At && _record.Expires != 0 && _record.Expires <= wallMs)
             (_record, _expiry) = (RecordOf(null, 0), ExpiryRule.None);
         var before = _record;

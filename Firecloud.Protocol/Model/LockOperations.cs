@@ -1,6 +1,9 @@
 namespace Firecloud.Protocol;
 
-/// <summary>What a lock is made of: a plain key whose value names its holder, and which expires unless it is renewed.</summary>
+/// <summary>
+/// Creates the operations that implement a distributed lock. A lock is an ordinary key whose value identifies the holder and
+/// which expires unless its lease is renewed.
+/// </summary>
 internal static class LockOperations
 {
     private static readonly Update TakeUpdate = new()
@@ -16,12 +19,14 @@ internal static class LockOperations
         Expiry = ExpiryRule.At,
     };
 
-    /// <summary>Takes the lock if nobody has it. The caller sets the expiry.</summary>
+    /// <summary>Creates an operation that acquires the lock if it is free. The caller must set the lease duration.</summary>
     public static Operation Take(byte[] holder) => Operation.Of(TakeUpdate, holder) with { IsLease = true };
 
-    /// <summary>Lets the lock last longer if this holder has it. The caller sets the expiry.</summary>
+    /// <summary>
+    /// Creates an operation that extends the lease if the given holder has the lock. The caller must set the lease duration.
+    /// </summary>
     public static Operation Renew(byte[] holder) => Operation.Of(RenewUpdate) with { Expected = holder, IsLease = true };
 
-    /// <summary>Gives the lock back if this holder has it.</summary>
+    /// <summary>Creates an operation that releases the lock if the given holder has it.</summary>
     public static Operation Release(byte[] holder) => Operation.CompareAndSet(holder, null);
 }

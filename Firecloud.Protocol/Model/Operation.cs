@@ -3,83 +3,102 @@ using System.Text;
 
 namespace Firecloud.Protocol;
 
-/// <summary>What a request does. Append only: the numbers are on the wire.</summary>
+/// <summary>Specifies the kind of an operation. Values may only be appended, because they are part of the wire format.</summary>
 public enum OperationKind : byte
 {
-    /// <summary>Returns the value.</summary>
+    /// <summary>Returns the value of the key.</summary>
     Get = 1,
 
-    /// <summary>Sets the value.</summary>
+    /// <summary>Sets the value of the key.</summary>
     Put = 2,
 
-    /// <summary>Removes the value.</summary>
+    /// <summary>Deletes the key.</summary>
     Delete = 3,
 
-    /// <summary>Sets (or removes) the value if it equals the expected one.</summary>
+    /// <summary>Sets or deletes the value if the current value equals the expected value.</summary>
     CompareAndSet = 4,
 
-    /// <summary>Sets (or removes) the value if the key's version is the expected one.</summary>
+    /// <summary>Sets or deletes the value if the key's version equals the expected version.</summary>
     CompareVersionAndSet = 5,
 
-    /// <summary>Adds to a whole number kept as decimal text; an absent key counts as 0.</summary>
+    /// <summary>Adds to an integer that is stored as decimal text. An absent key is treated as 0.</summary>
     Increment = 6,
 
-    /// <summary>A general read-modify-write: <see cref="Operation.Update"/>.</summary>
+    /// <summary>Performs the general read-modify-write that <see cref="Operation.Update"/> describes.</summary>
     Update = 7,
 }
 
-/// <summary>One operation on one key, as data: it travels to the owner of the key's shard. Immutable.</summary>
+/// <summary>
+/// An immutable description of one operation on one key. The operation is sent to the owner of the key's shard, which executes
+/// it.
+/// </summary>
 public sealed record Operation
 {
-    /// <summary>What to do.</summary>
+    /// <summary>Gets the kind of the operation.</summary>
     public required OperationKind Kind { get; init; }
 
-    /// <summary>The new value; null means delete, in both kinds of compare-and-set. Update: what its change works with.</summary>
+    /// <summary>Gets the new value, or the operand of an update. In a compare-and-set, null deletes the key.</summary>
     public byte[]? Value { get; init; }
 
-    /// <summary>CompareAndSet: the value expected; null for none. Update: where its condition asks for one.</summary>
+    /// <summary>
+    /// Gets the value that a compare-and-set or an update condition compares with. In a compare-and-set, null requires the key to
+    /// be absent.
+    /// </summary>
     public byte[]? Expected { get; init; }
 
-    /// <summary>About how many bytes it takes in memory, with what is around it while it is under way.</summary>
+    /// <summary>
+    /// Gets the approximate memory usage of the operation while it is in flight, in bytes, including bookkeeping overhead.
+    /// </summary>
     internal long BytesHeld => 500 + (Value?.Length ?? 0) + (Expected?.Length ?? 0);
 
-    /// <summary>CompareVersionAndSet, Update: the version expected; <see cref="EntryVersion.None"/> for an absent key.</summary>
+    /// <summary>
+    /// Gets the version that a version-based compare-and-set or update expects. <see cref="EntryVersion.None"/> requires the key
+    /// to be absent.
+    /// </summary>
     public EntryVersion ExpectedVersion { get; init; }
 
-    /// <summary>Increment: what to add.</summary>
+    /// <summary>Gets the amount that an increment adds.</summary>
     public long Delta { get; init; }
 
-    /// <summary>Put, Delete, Update: return the value before.</summary>
+    /// <summary>Gets a value indicating whether a put, delete or update returns the previous value.</summary>
     public bool ReturnsOld { get; init; }
 
-    /// <summary>Get, Update: return when the value expires.</summary>
+    /// <summary>Gets a value indicating whether a get or update returns the expiration time of the value.</summary>
     public bool ReturnsExpiry { get; init; }
 
-    /// <summary>Put, Update: when the value expires, in milliseconds since 1970; 0 is never.</summary>
+    /// <summary>
+    /// Gets the expiration time that a put or update sets, in Unix milliseconds, or 0 for no expiration. If
+    /// <see cref="ExpiresFromNow"/> is true, the value is a duration instead.
+    /// </summary>
     public long ExpiresAt { get; init; }
 
     /// <summary>
-    /// Put, Update: <see cref="ExpiresAt"/>, where it is not 0, counts from the owner's decision, by the owner's clock (section
-    /// 11).
+    /// Gets a value indicating whether a nonzero <see cref="ExpiresAt"/> is a duration. The shard owner adds the duration to its
+    /// own clock when it executes the write.
     /// </summary>
     public bool ExpiresFromNow { get; init; }
 
     /// <summary>
-    /// Put, Update: the time from now is a lease. Whoever owns the key counts it by itself, and no wall clock ends it (section
-    /// 11).
+    /// Gets a value indicating whether the relative expiration is a lease. The shard owner measures a lease on its monotonic
+    /// clock, so a wall-clock jump cannot end the lease early.
     /// </summary>
     public bool IsLease { get; init; }
 
-    /// <summary>How long a lease lasts, in milliseconds; 0 is no lease.</summary>
+    /// <summary>Gets the lease duration in milliseconds, or 0 if the operation sets no lease.</summary>
     internal long LeaseMs => IsLease ? ExpiresAt : 0;
 
-    /// <summary>Update: what it does.</summary>
+    /// <summary>
+    /// Gets the description of the read-modify-write, or null unless the kind is <see cref="OperationKind.Update"/>.
+    /// </summary>
     public Update? Update { get; init; }
 
-    /// <summary>True when its effect does not depend on what is there: one round trip to write.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the operation is a blind write. A blind write does not depend on the current value, so it
+    /// needs only one round trip.
+    /// </summary>
     public bool IsBlind => Kind is OperationKind.Put or OperationKind.Delete && !ReturnsOld;
 
-    /// <summary>True when no value is left once it is applied.</summary>
+    /// <summary>Gets a value indicating whether the operation always deletes the key when it is applied.</summary>
     public bool Removes =>
         Kind switch
         {
@@ -88,23 +107,23 @@ public sealed record Operation
             _ => Value is null,
         };
 
-    /// <summary>True when a value may be left once it is applied: it needs room on disk.</summary>
+    /// <summary>Gets a value indicating whether the operation may store a value and therefore requires free disk space.</summary>
     public bool NeedsRoom => !IsGet && !Removes;
 
-    /// <summary>True when it never writes.</summary>
+    /// <summary>Gets a value indicating whether the operation is a get, which never changes the value.</summary>
     public bool IsGet => Kind == OperationKind.Get;
 
-    /// <summary>Why a cluster can't run it, or null.</summary>
+    /// <summary>Gets the reason why the operation is invalid, or null if it is valid.</summary>
     internal string? Wrong => Update?.Wrong(this) ?? ExpectedVersion.Wrong ?? WrongExpiry;
 
-    /// <summary>Why its expiry can't be, or null.</summary>
+    /// <summary>Gets the reason why the operation's expiration is invalid, or null if it is valid.</summary>
     internal string? WrongExpiry =>
-        ExpiresAt < 0 ? $"An expiry at {ExpiresAt}; the first is 1."
-        : IsLease && (!ExpiresFromNow || ExpiresAt == 0) ? "A lease lasts for a time from now."
-        : LeaseMs > MostLeaseMs ? $"A lease of {LeaseMs} ms; at most {MostLeaseMs} are possible, which is a year."
+        ExpiresAt < 0 ? $"The expiration time is {ExpiresAt}, but it must be at least 1."
+        : IsLease && (!ExpiresFromNow || ExpiresAt == 0) ? "A lease requires a positive duration instead of an absolute expiration time."
+        : LeaseMs > MostLeaseMs ? $"The lease duration is {LeaseMs} ms, but the maximum is {MostLeaseMs} ms (one year)."
         : null;
 
-    /// <summary>The longest lease, in milliseconds.</summary>
+    /// <summary>The maximum lease duration, in milliseconds (366 days).</summary>
     public const long MostLeaseMs = 366L * 24 * 60 * 60 * 1000;
 
     /// <summary>Returns this write with the expiration of another record. A lease restarts with its full duration.</summary>
@@ -118,10 +137,10 @@ public sealed record Operation
             IsLease = leaseMs != 0,
         };
 
-    /// <summary>Get.</summary>
+    /// <summary>Gets the operation that reads the value of a key.</summary>
     public static Operation Get { get; } = new() { Kind = OperationKind.Get };
 
-    /// <summary>Put.</summary>
+    /// <summary>Creates an operation that sets the value of a key and optionally returns the previous value.</summary>
     public static Operation Put(byte[] value, bool returnsOld = false) =>
         new()
         {
@@ -130,10 +149,13 @@ public sealed record Operation
             ReturnsOld = returnsOld,
         };
 
-    /// <summary>Delete.</summary>
+    /// <summary>Creates an operation that deletes a key and optionally returns the previous value.</summary>
     public static Operation Delete(bool returnsOld = false) => new() { Kind = OperationKind.Delete, ReturnsOld = returnsOld };
 
-    /// <summary>Compare-and-set by value.</summary>
+    /// <summary>
+    /// Creates an operation that sets the value if the current value equals <paramref name="expected"/>. Null represents an
+    /// absent key.
+    /// </summary>
     public static Operation CompareAndSet(byte[]? expected, byte[]? value) =>
         new()
         {
@@ -142,7 +164,10 @@ public sealed record Operation
             Value = value,
         };
 
-    /// <summary>Compare-and-set by version.</summary>
+    /// <summary>
+    /// Creates an operation that sets the value if the key's version equals <paramref name="expected"/>. A null value deletes the
+    /// key.
+    /// </summary>
     public static Operation CompareAndSet(EntryVersion expected, byte[]? value) =>
         new()
         {
@@ -151,13 +176,15 @@ public sealed record Operation
             Value = value,
         };
 
-    /// <summary>Increment.</summary>
+    /// <summary>Creates an operation that adds <paramref name="delta"/> to the integer value of a key.</summary>
     public static Operation Increment(long delta) => new() { Kind = OperationKind.Increment, Delta = delta };
 
-    /// <summary>A general read-modify-write.</summary>
-    /// <param name="update">What it does.</param>
-    /// <param name="value">What its change works with.</param>
-    /// <param name="expiresAt">The new expiry, in milliseconds since 1970 and at least 1, where its rule sets one.</param>
+    /// <summary>Creates a general read-modify-write operation.</summary>
+    /// <param name="update">The condition, the change and the expiration rule to apply.</param>
+    /// <param name="value">The operand of the change, or null if the change takes none.</param>
+    /// <param name="expiresAt">
+    /// The new expiration time in Unix milliseconds. It must be at least 1 if the update uses <see cref="ExpiryRule.At"/>.
+    /// </param>
     public static Operation Of(Update update, byte[]? value = null, long expiresAt = 0) =>
         new()
         {
@@ -167,11 +194,13 @@ public sealed record Operation
             ExpiresAt = expiresAt,
         };
 
-    /// <summary>What this operation does to a record.</summary>
-    /// <param name="record">The key's newest record; one whose value has expired is given as <see cref="Record.Over"/>.</param>
-    /// <param name="mostValue">The longest value that an update may leave, in bytes.</param>
-    /// <param name="wallMs">The owner's clock, in milliseconds since 1970.</param>
-    /// <returns>Whether it writes, what, and what it answers.</returns>
+    /// <summary>Evaluates this operation against a record without modifying the record.</summary>
+    /// <param name="record">
+    /// The key's latest record. If the value has expired, the caller must pass <see cref="Record.Over"/> instead.
+    /// </param>
+    /// <param name="mostValue">The maximum length of the value that an update may produce, in bytes.</param>
+    /// <param name="wallMs">The shard owner's wall-clock time, in Unix milliseconds.</param>
+    /// <returns>The outcome of the operation and the value to write, if any.</returns>
     public Decision Decide(Record record, int mostValue = int.MaxValue, long wallMs = 0)
     {
         switch (Kind)
@@ -179,7 +208,7 @@ public sealed record Operation
             case OperationKind.Put:
                 return Decision.Write(Value, Expiry(wallMs), ReturnsOld) with { LeaseMs = LeaseMs };
             case OperationKind.Delete:
-                // Deleting nothing and saying so needs no tombstone.
+                // If the key is already absent, the delete only reports that and writes no tombstone.
                 return ReturnsOld && record.Value is null ? Decision.No(Outcome.NotMatched) : Decision.Write(null, 0, ReturnsOld);
             case OperationKind.CompareAndSet:
                 return SameValue(record.Value, Expected) ? Decision.Write(Value, 0, false) : Decision.No(Outcome.NotMatched);
@@ -191,12 +220,12 @@ public sealed record Operation
                 return Update!.Decide(this, record, mostValue, Update.Expiry == ExpiryRule.Renew ? wallMs : Expiry(wallMs));
             default:
                 throw new InvariantViolationException(
-                    $"{Kind} does not decide anything; only the codec's checked kinds reach this."
+                    $"Cannot evaluate an operation of kind {Kind}. Only write operations that the decoder has validated are expected here."
                 );
         }
     }
 
-    // Far beyond all clocks, a time counts as the last one there is.
+    // Converts a relative expiration to an absolute time. The sum saturates at long.MaxValue instead of overflowing.
     private long Expiry(long wallMs) =>
         !ExpiresFromNow || ExpiresAt == 0 ? ExpiresAt
         : ExpiresAt > long.MaxValue - wallMs ? long.MaxValue
@@ -210,11 +239,11 @@ public sealed record Operation
         return Decision.Write(text, record.ExpiresAt, false) with { Number = sum, LeaseMs = record.LeaseMs };
     }
 
-    /// <summary>Adds to a whole number that is kept as text.</summary>
-    /// <param name="value">The text; null counts as 0.</param>
-    /// <param name="delta">What to add.</param>
-    /// <param name="sum">The sum.</param>
-    /// <returns>False where the value is no number of 64 bits, or the sum would be none.</returns>
+    /// <summary>Adds to a 64-bit integer that is stored as decimal text.</summary>
+    /// <param name="value">The current value as text, or null for 0.</param>
+    /// <param name="delta">The amount to add.</param>
+    /// <param name="sum">The resulting sum.</param>
+    /// <returns>False if the value is not a 64-bit integer or the sum overflows.</returns>
     internal static bool TryAdd(byte[]? value, long delta, out long sum)
     {
         sum = 0;
@@ -225,7 +254,7 @@ public sealed record Operation
         return ((number ^ sum) & (delta ^ sum)) >= 0;
     }
 
-    /// <summary>Reads a whole number of 64 bits: a sign and digits.</summary>
+    /// <summary>Parses a 64-bit integer that consists of an optional sign and decimal digits.</summary>
     internal static bool TryReadNumber(ReadOnlySpan<byte> text, out long number) =>
         long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out number);
 
@@ -233,13 +262,13 @@ public sealed record Operation
         left is null || right is null ? left is null && right is null : left.AsSpan().SequenceEqual(right);
 }
 
-/// <summary>What an operation does to a record.</summary>
-/// <param name="Writes">False for a "no": nothing changes.</param>
-/// <param name="Value">The new value; null deletes.</param>
-/// <param name="ExpiresAt">The new expiry.</param>
-/// <param name="Outcome">What it came to.</param>
-/// <param name="Number">An increment's result; of an update the length of the value it leaves.</param>
-/// <param name="KeepsPrevious">The value before is part of the answer.</param>
+/// <summary>The result of evaluating an operation against a record.</summary>
+/// <param name="Writes">True if the operation changes the record, or false if its condition failed.</param>
+/// <param name="Value">The new value, or null to delete the key.</param>
+/// <param name="ExpiresAt">The new expiration time in Unix milliseconds, or 0 for no expiration.</param>
+/// <param name="Outcome">The outcome that is reported to the client.</param>
+/// <param name="Number">The numeric result, such as the sum of an increment or the value's length after an update.</param>
+/// <param name="KeepsPrevious">True if the previous value is part of the result and must be retained for retries.</param>
 public readonly record struct Decision(
     bool Writes,
     byte[]? Value,
@@ -249,13 +278,13 @@ public readonly record struct Decision(
     bool KeepsPrevious
 )
 {
-    /// <summary>How long a lease lasts, in milliseconds; 0 is no lease.</summary>
+    /// <summary>Gets the lease duration of the new value in milliseconds, or 0 if it has no lease.</summary>
     public long LeaseMs { get; init; }
 
-    /// <summary>A write.</summary>
+    /// <summary>Creates a decision that writes the given value.</summary>
     public static Decision Write(byte[]? value, long expiresAt, bool keepsPrevious) =>
         new(true, value, expiresAt, Outcome.Applied, 0, keepsPrevious);
 
-    /// <summary>A "no".</summary>
+    /// <summary>Creates a decision that leaves the record unchanged and reports the given outcome.</summary>
     public static Decision No(Outcome outcome) => new(false, null, 0, outcome, 0, false);
 }

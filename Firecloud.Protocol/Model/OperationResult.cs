@@ -1,91 +1,103 @@
 namespace Firecloud.Protocol;
 
-/// <summary>The three kinds of answer.</summary>
+/// <summary>Specifies whether an operation was executed, was refused or has an unknown outcome.</summary>
 public enum ResultKind : byte
 {
-    /// <summary>Done, with its result.</summary>
+    /// <summary>The operation was executed, and its result is available.</summary>
     Done = 1,
 
-    /// <summary>Certainly not done, and why.</summary>
+    /// <summary>The operation was not applied and never will be.</summary>
     Refused = 2,
 
-    /// <summary>It may or may not take effect; nobody can know.</summary>
+    /// <summary>The operation may or may not take effect.</summary>
     Unknown = 3,
 }
 
-/// <summary>Why a request was refused.</summary>
+/// <summary>Specifies why a request was refused.</summary>
 public enum RefusalReason : byte
 {
-    /// <summary>It was not refused.</summary>
+    /// <summary>The request was not refused.</summary>
     None = 0,
 
-    /// <summary>Too few votes can be reached.</summary>
+    /// <summary>The reachable members do not form a quorum.</summary>
     NoQuorum = 1,
 
-    /// <summary>A queue is full.</summary>
+    /// <summary>The node is overloaded, because a queue or memory limit has been reached.</summary>
     Busy = 2,
 
     /// <summary>The deadline passed before anything was written.</summary>
     TimedOut = 3,
 
-    /// <summary>The node is not part of a formed cluster yet, or is ending.</summary>
+    /// <summary>The node has not joined a cluster yet, or is shutting down.</summary>
     NotReady = 4,
 
-    /// <summary>The request itself is wrong: empty or too large.</summary>
+    /// <summary>The request is invalid, for example because the key is empty or the value is too large.</summary>
     BadRequest = 5,
 
-    /// <summary>The caller gave up before anything was written.</summary>
+    /// <summary>The caller cancelled the request before anything was written.</summary>
     Cancelled = 6,
 
-    /// <summary>The disks of too many members are full.</summary>
+    /// <summary>The members with free disk space do not form a quorum.</summary>
     DiskFull = 7,
 }
 
-/// <summary>What a gateway answers.</summary>
-/// <param name="Kind">Which of the three.</param>
+/// <summary>The result that a gateway returns for a request.</summary>
+/// <param name="Kind">Whether the operation was executed, was refused or has an unknown outcome.</param>
 public readonly record struct OperationResult(ResultKind Kind)
 {
-    /// <summary>Done: what it came to.</summary>
+    /// <summary>Gets the outcome of the operation. Set only if the kind is <see cref="ResultKind.Done"/>.</summary>
     public Outcome Outcome { get; init; }
 
-    /// <summary>Done: the value; null for none.</summary>
+    /// <summary>Gets the value that a completed operation returns, or null if there is none.</summary>
     public byte[]? Value { get; init; }
 
-    /// <summary>Done: false when the operation returns a value that is not kept any more.</summary>
+    /// <summary>
+    /// Gets a value indicating whether <see cref="Value"/> is known. False if a retry arrived after the record had discarded the
+    /// value that the operation returns.
+    /// </summary>
     public bool ValueKnown { get; init; }
 
-    /// <summary>Done: the version of the value returned or written.</summary>
+    /// <summary>Gets the version of the value that a completed operation returned or wrote.</summary>
     public EntryVersion Version { get; init; }
 
     /// <summary>
-    /// Done: the version of the record that was answered from, also of a tombstone; none where no record is held.
+    /// Gets the version of the record that produced the result, even if that record is a tombstone. The version is none if the
+    /// key has no record.
     /// </summary>
     internal EntryVersion Chosen { get; init; }
 
-    /// <summary>Done: an increment's result; of an update the length of the value it left.</summary>
+    /// <summary>
+    /// Gets the numeric result of a completed operation, such as the sum of an increment or the value's length after an update.
+    /// </summary>
     public long Number { get; init; }
 
     /// <summary>
-    /// Done: when the value expires, in milliseconds since 1970, where that was asked for; 0 is never, or none.
+    /// Gets the expiration time of the value in Unix milliseconds, if the operation requested it. The time is 0 if there is no
+    /// value or the value never expires.
     /// </summary>
     public long ExpiresAt { get; init; }
 
-    /// <summary>The duration of the lease that ends at <see cref="ExpiresAt"/>, in milliseconds, or 0 for a fixed time.</summary>
+    /// <summary>
+    /// Gets the duration of the lease that ends at <see cref="ExpiresAt"/> in milliseconds, or 0 if the expiration is a fixed
+    /// time.
+    /// </summary>
     internal long LeaseMs { get; init; }
 
-    /// <summary>Refused: why.</summary>
+    /// <summary>Gets the reason for the refusal. Set only if the kind is <see cref="ResultKind.Refused"/>.</summary>
     public RefusalReason Reason { get; init; }
 
-    /// <summary>Refused, Unknown: one or two sentences that name values, limits and the remedy.</summary>
+    /// <summary>
+    /// Gets a human-readable error message if the request was refused or its outcome is unknown, or null otherwise.
+    /// </summary>
     public string? Message { get; init; }
 
-    /// <summary>Refused for want of a quorum: votes that can be reached.</summary>
+    /// <summary>Gets the number of available votes if the request was refused for lack of a quorum.</summary>
     public int VotesReachable { get; init; }
 
-    /// <summary>Refused for want of a quorum: votes needed.</summary>
+    /// <summary>Gets the number of required votes if the request was refused for lack of a quorum.</summary>
     public int VotesNeeded { get; init; }
 
-    /// <summary>What a coordinator has done.</summary>
+    /// <summary>Creates a result from a coordinator's reply to a completed operation.</summary>
     internal static OperationResult Of(Reply reply) =>
         new(ResultKind.Done)
         {
@@ -99,10 +111,10 @@ public readonly record struct OperationResult(ResultKind Kind)
             LeaseMs = reply.LeaseMs,
         };
 
-    /// <summary>A refusal.</summary>
+    /// <summary>Creates a result for a request that was not applied.</summary>
     public static OperationResult Refused(RefusalReason reason, string message) =>
         new(ResultKind.Refused) { Reason = reason, Message = message };
 
-    /// <summary>Nobody can know.</summary>
+    /// <summary>Creates a result for a request that may or may not take effect.</summary>
     public static OperationResult Unknown(string message) => new(ResultKind.Unknown) { Message = message };
 }

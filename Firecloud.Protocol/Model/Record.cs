@@ -1,57 +1,71 @@
 namespace Firecloud.Protocol;
 
-/// <summary>One request, as (client, number): kept through every attempt.</summary>
-/// <param name="Client">A random 64-bit number of the gateway that took the request, or of a kv739 client's address.</param>
-/// <param name="Number">Counts that gateway's requests, or the id that a kv739 client chose.</param>
+/// <summary>
+/// The unique ID of a request. All attempts of a request have the same ID, so that retries can be deduplicated.
+/// </summary>
+/// <param name="Client">
+/// The random 64-bit ID of the gateway that issued the request, or an ID derived from a kv739 client's address.
+/// </param>
+/// <param name="Number">The gateway's sequence number for the request, or the ID that a kv739 client chose.</param>
 public readonly record struct RequestId(ulong Client, ulong Number)
 {
     /// <inheritdoc/>
     public override int GetHashCode() => FloodProof.HashOf(Client, Number);
 
-    /// <summary>client:number in hexadecimal.</summary>
+    /// <summary>Returns the ID in the format client:number, with both parts in hexadecimal.</summary>
     public override string ToString() => $"{Client:x}:{Number:x}";
 }
 
-/// <summary>What an operation came to.</summary>
+/// <summary>Specifies the outcome of an executed operation.</summary>
 public enum Outcome : byte
 {
-    /// <summary>It did what it says.</summary>
+    /// <summary>The operation was applied.</summary>
     Applied = 1,
 
-    /// <summary>Its condition did not hold: nothing was changed.</summary>
+    /// <summary>Nothing was changed, because the operation's condition was not met.</summary>
     NotMatched = 2,
 
-    /// <summary>The value is not a number of the kind to be added to, or the sum would not be one: nothing was changed.</summary>
+    /// <summary>Nothing was changed, because the value has the wrong type for the operation or the sum is out of range.</summary>
     NotANumber = 3,
 
-    /// <summary>The value would be longer than is allowed: nothing was changed.</summary>
+    /// <summary>Nothing was changed, because the resulting value would exceed the size limit.</summary>
     TooLarge = 4,
 }
 
-/// <summary>One decided request in a record's list (protocol.md section 6, rule 4).</summary>
-/// <param name="Id">The request.</param>
-/// <param name="Version">The version it was decided under.</param>
-/// <param name="Outcome">What it came to.</param>
-/// <param name="Number">An increment's result, or the length that an update left; else 0.</param>
+/// <summary>
+/// An entry in a record's deduplication list. The entry stores the result of a recent request, so that a retry returns that
+/// result instead of executing again.
+/// </summary>
+/// <param name="Id">The ID of the request.</param>
+/// <param name="Version">The version under which the request was decided.</param>
+/// <param name="Outcome">The outcome of the request.</param>
+/// <param name="Number">
+/// The numeric result, such as the sum of an increment or the value's length after an update, or 0 if there is none.
+/// </param>
 public readonly record struct Writer(RequestId Id, EntryVersion Version, Outcome Outcome, long Number);
 
-/// <summary>All that is kept of a key. Immutable; <see cref="None"/> stands for a key that is not held.</summary>
+/// <summary>
+/// The immutable stored state of a key, including its version, value, expiration and deduplication list. <see cref="None"/>
+/// represents a key without a record.
+/// </summary>
 public sealed class Record
 {
-    /// <summary>Ids kept in a record.</summary>
+    /// <summary>The maximum number of entries in a record's deduplication list.</summary>
     public const int WritersKept = 4;
 
-    /// <summary>The key is not held.</summary>
+    /// <summary>The record that represents a key that is not stored.</summary>
     public static readonly Record None = new();
 
-    private readonly Rest? _rest; // most have none
+    private readonly Rest? _rest; // Null for most records, which use none of the optional fields.
 
-    /// <summary>The record's place in the key's order. To be set first.</summary>
+    /// <summary>
+    /// Gets the version of the record. Object initializers must set this property first, because other setters depend on it.
+    /// </summary>
     public EntryVersion Version { get; init; }
 
     /// <summary>
-    /// The version of the last write that a client asked for; a rewrite of the same value does not change it. It is
-    /// <see cref="Version"/> where nothing else is said.
+    /// Gets the version at which the value last changed. An internal rewrite of the same value does not change this version.
+    /// Defaults to <see cref="Version"/>.
     /// </summary>
     public EntryVersion Modified
     {
@@ -63,10 +77,12 @@ public sealed class Record
         }
     }
 
-    /// <summary>The value; null in a tombstone and where the key is not held.</summary>
+    /// <summary>Gets the value, or null if the record is a tombstone or the key is not stored.</summary>
     public byte[]? Value { get; init; }
 
-    /// <summary>When the value may be dropped, in milliseconds since 1970 by the owner's clock; 0 is never.</summary>
+    /// <summary>
+    /// Gets the expiration time in Unix milliseconds by the shard owner's clock, or 0 if the value never expires.
+    /// </summary>
     public long ExpiresAt
     {
         get => _rest?.ExpiresAt ?? 0;
@@ -78,8 +94,8 @@ public sealed class Record
     }
 
     /// <summary>
-    /// How long the value lasts from when an owner first knows of it, in milliseconds; then <see cref="ExpiresAt"/> only says when
-    /// to look. 0 is no lease (section 11).
+    /// Gets the lease duration in milliseconds, or 0 if the value has no lease. The shard owner measures the lease from a time at
+    /// which the value certainly existed, and <see cref="ExpiresAt"/> then only indicates when to check it.
     /// </summary>
     public long LeaseMs
     {
@@ -91,24 +107,33 @@ public sealed class Record
         }
     }
 
-    /// <summary>The last few decided requests, oldest first, at most <see cref="WritersKept"/>.</summary>
+    /// <summary>
+    /// Gets the deduplication list, which contains up to <see cref="WritersKept"/> of the most recently decided requests, oldest
+    /// first.
+    /// </summary>
     public IReadOnlyList<Writer> Writers
     {
         get => PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]).ToArray();
         init => PackedWriters = PackedWriters.Of(Version.Ballot, Forgotten, [.. value]);
     }
 
-    /// <summary>The highest version whose id fell off <see cref="Writers"/>.</summary>
+    /// <summary>
+    /// Gets the deduplication watermark, which is the highest version whose request may have been evicted from
+    /// <see cref="Writers"/>.
+    /// </summary>
     public EntryVersion Forgotten
     {
         get => PackedWriters.Forgotten;
         init => PackedWriters = PackedWriters.Of(Version.Ballot, value, [.. Writers]);
     }
 
-    /// <summary>Both, as they are kept.</summary>
+    /// <summary>Gets the deduplication list and its watermark in their compact stored form.</summary>
     internal PackedWriters PackedWriters { get; init; }
 
-    /// <summary>True when <see cref="Previous"/> is the value before the last of <see cref="Writers"/> (rule 7).</summary>
+    /// <summary>
+    /// Gets a value indicating whether <see cref="Previous"/> holds the value before the latest request, so that a retry of that
+    /// request can return it.
+    /// </summary>
     public bool KeepsPrevious
     {
         get => _rest is { KeepsPrevious: true };
@@ -119,7 +144,7 @@ public sealed class Record
         }
     }
 
-    /// <summary>The value before the last writer's; null where there was none.</summary>
+    /// <summary>Gets the value before the latest request, or null if there was none or it is not retained.</summary>
     public byte[]? Previous
     {
         get => _rest?.Previous;
@@ -130,34 +155,41 @@ public sealed class Record
         }
     }
 
-    /// <summary>True when some version of the key is held, be it a tombstone.</summary>
+    /// <summary>Gets a value indicating whether the key has a stored record, which may be a tombstone.</summary>
     public bool Held => !Version.IsNone;
 
-    /// <summary>True when the key is held as deleted.</summary>
+    /// <summary>Gets a value indicating whether the record marks the key as deleted.</summary>
     public bool IsTombstone => Held && Value is null;
 
-    /// <summary>When the value expires; 0 where it never does, or there is none.</summary>
+    /// <summary>Gets the expiration time in Unix milliseconds, or 0 if there is no value or the value never expires.</summary>
     public long Expires => Value is null ? 0 : ExpiresAt;
 
-    /// <summary>The version a client sees: <see cref="EntryVersion.None"/> where there is no value.</summary>
+    /// <summary>Gets the version that clients see, which is <see cref="EntryVersion.None"/> if the key has no value.</summary>
     public EntryVersion Visible => Value is null ? EntryVersion.None : Modified;
 
-    /// <summary>About how many bytes it takes in memory.</summary>
+    /// <summary>Gets the approximate memory usage of the record, in bytes.</summary>
     internal long BytesHeld => 130 + PackedWriters.Length + (_rest?.BytesHeld ?? 0) + (Value?.Length ?? 0);
 
     /// <summary>
-    /// Equal for two replicas' records of a key that have the same version and value; the mark "heard" is not part of it.
+    /// Computes the hash that anti-entropy uses to compare records across replicas. The hash covers the key, version, value and
+    /// expiration, but not the unaccepted flag.
     /// </summary>
-    /// <param name="key">The record's key.</param>
+    /// <param name="key">The key of the record.</param>
     internal ulong Digest(Key key) => HashTree.DigestOf(key, Version, Value, Value is null, ExpiresAt);
 
-    /// <summary>An absent key, of which <paramref name="dropped"/> is the newest version that may have been forgotten.</summary>
-    /// <param name="dropped">The highest dropped version among the answers (section 8).</param>
+    /// <summary>
+    /// Returns the record of an absent key, with the purge watermark as its deduplication watermark. A purged tombstone may have
+    /// contained requests up to that version.
+    /// </summary>
+    /// <param name="dropped">The highest purge watermark among the replica responses.</param>
     public static Record Absent(EntryVersion dropped) => dropped.IsNone ? None : new Record { Forgotten = dropped };
 
-    /// <summary>The same content under a new version, written by the owner itself, not by a request.</summary>
-    /// <param name="version">A version of the owner's ballot.</param>
-    /// <param name="expiresAt">Where another time to look at a lease is known; else null.</param>
+    /// <summary>
+    /// Returns a copy of this record under a new version. The shard owner uses the copy for internal rewrites that no client
+    /// requested.
+    /// </summary>
+    /// <param name="version">The new version, assigned under the owner's ballot.</param>
+    /// <param name="expiresAt">A new time at which to check the lease, or null to keep the current expiration time.</param>
     public Record Rewritten(EntryVersion version, long? expiresAt = null) =>
         new()
         {
@@ -172,8 +204,8 @@ public sealed class Record
         };
 
     /// <summary>
-    /// This record as the next write finds it once its value has expired: without value, the ids as they are. It is what a write
-    /// is computed on, never told to anybody.
+    /// Gets a copy of this record without its value but with its deduplication list. A write to an expired key is evaluated
+    /// against this copy, which is never returned to a client.
     /// </summary>
     public Record Over =>
         new()
@@ -183,8 +215,10 @@ public sealed class Record
             PackedWriters = PackedWriters,
         };
 
-    /// <summary>The tombstone that an owner writes, by no request, once the value has expired.</summary>
-    /// <param name="version">A version of the owner's ballot.</param>
+    /// <summary>
+    /// Creates the tombstone that the shard owner writes when the value has expired. The tombstone adds no deduplication entry.
+    /// </summary>
+    /// <param name="version">The version of the tombstone, assigned under the owner's ballot.</param>
     public Record Expired(EntryVersion version) =>
         new()
         {
@@ -194,13 +228,13 @@ public sealed class Record
         };
 
     /// <summary>
-    /// True when this record still has what its last request left. An expiry is a change without a request:
-    /// <see cref="Modified"/> is newer then than the version of every id.
+    /// Returns true if the value has not changed since the given request. An expiration changes the value without adding a
+    /// deduplication entry, so <see cref="Modified"/> is then newer than every entry.
     /// </summary>
-    /// <param name="writer">The last of <see cref="Writers"/>.</param>
+    /// <param name="writer">The latest entry of <see cref="Writers"/>.</param>
     public bool IsAsLeftBy(in Writer writer) => Modified <= writer.Version;
 
-    /// <summary>Finds what a request came to, while its id is on the list.</summary>
+    /// <summary>Looks up a request in the deduplication list. Returns false if the list does not contain the request.</summary>
     internal bool TryFindWriter(RequestId request, out Writer writer)
     {
         var writers = PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]);
@@ -214,10 +248,12 @@ public sealed class Record
         return false;
     }
 
-    /// <summary>What a request leaves, when the record before it is known: the list of ids is carried on.</summary>
-    /// <param name="version">The new version.</param>
-    /// <param name="request">The request's id.</param>
-    /// <param name="decision">What the operation came to.</param>
+    /// <summary>
+    /// Creates the record that results from applying a request to this record. The request is appended to the deduplication list.
+    /// </summary>
+    /// <param name="version">The version of the new record.</param>
+    /// <param name="request">The ID of the request.</param>
+    /// <param name="decision">The result of evaluating the request's operation.</param>
     public Record After(EntryVersion version, RequestId request, in Decision decision)
     {
         Span<Writer> writers = stackalloc Writer[WritersKept + 1];
@@ -242,10 +278,13 @@ public sealed class Record
         };
     }
 
-    /// <summary>What a blind put or delete leaves: its own id, and everything before it forgotten.</summary>
-    /// <param name="version">The new version.</param>
-    /// <param name="request">The request's id.</param>
-    /// <param name="decision">What the operation came to.</param>
+    /// <summary>
+    /// Creates the record for a blind put or delete. The previous record is unknown, so the deduplication list contains only this
+    /// request and the watermark covers all earlier versions.
+    /// </summary>
+    /// <param name="version">The version of the new record.</param>
+    /// <param name="request">The ID of the request.</param>
+    /// <param name="decision">The result of evaluating the request's operation.</param>
     public static Record Blind(EntryVersion version, RequestId request, in Decision decision) =>
         new()
         {
@@ -261,15 +300,15 @@ public sealed class Record
             ),
         };
 
-    /// <summary>A record with a value, as a blind put without an expiry leaves it.</summary>
-    /// <param name="version">Its version.</param>
-    /// <param name="request">The request's id.</param>
-    /// <param name="value">Its value.</param>
+    /// <summary>Creates the record for a blind put without an expiration.</summary>
+    /// <param name="version">The version of the new record.</param>
+    /// <param name="request">The ID of the request.</param>
+    /// <param name="value">The value to store.</param>
     internal static Record OfBlindPut(EntryVersion version, RequestId request, byte[] value) =>
         Blind(version, request, Decision.Write(value, expiresAt: 0, keepsPrevious: false));
 
-    /// <summary>True for what <see cref="OfBlindPut"/> gives.</summary>
-    /// <param name="request">The request's id.</param>
+    /// <summary>Returns true if this record has exactly the form that <see cref="OfBlindPut"/> creates.</summary>
+    /// <param name="request">The ID of the request that wrote the record, if the method returns true.</param>
     internal bool IsOfBlindPut(out RequestId request)
     {
         request = default;
@@ -282,7 +321,7 @@ public sealed class Record
     private PackedWriters WritersUnder(Ballot ballot) =>
         PackedWriters.Of(ballot, Forgotten, PackedWriters.Unpack(Version.Ballot, stackalloc Writer[WritersKept]));
 
-    /// <summary>What a plain put leaves nothing of.</summary>
+    /// <summary>Holds the fields that a plain put does not use, so that most records stay small.</summary>
     private sealed class Rest
     {
         public EntryVersion? Modified { get; set; }
@@ -295,19 +334,23 @@ public sealed class Record
     }
 }
 
-/// <summary>A record as one replica has it.</summary>
-/// <param name="Record">The record.</param>
+/// <summary>A record as stored on one replica.</summary>
+/// <param name="Record">The stored record.</param>
 /// <param name="Heard">
-/// Taken by recovery, exchange or repair and not by an Accept: may be the newest, never counts as held (section 3).
+/// True if the record was copied by recovery, anti-entropy or read repair rather than received in an Accept request. An
+/// unaccepted record can be the latest version, but never counts towards a quorum.
 /// </param>
 internal readonly record struct StoredRecord(Record Record, bool Heard)
 {
-    /// <summary>Only in the answer to a Read: the value is large, so that of the record only the version is told.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the value was omitted from a Read response because it is large. The record then contains
+    /// only the version.
+    /// </summary>
     public bool Withheld { get; private init; }
 
-    /// <summary>The same, without its value.</summary>
+    /// <summary>Returns a copy that contains only the version and is marked as having its value omitted.</summary>
     public StoredRecord WithoutValue() => new(new Record { Version = Record.Version }, Heard) { Withheld = true };
 
-    /// <summary>The key is not held.</summary>
+    /// <summary>Gets the stored record that represents a key that is not stored.</summary>
     public static StoredRecord None => new(Record.None, false);
 }

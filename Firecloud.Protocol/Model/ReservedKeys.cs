@@ -2,16 +2,16 @@ using System.Text;
 
 namespace Firecloud.Protocol;
 
-/// <summary>Keys that Firecloud keeps for itself beside its users' keys.</summary>
+/// <summary>Defines the key prefix that is reserved for Firecloud's internal data.</summary>
 internal static class ReservedKeys
 {
     private static ReadOnlySpan<byte> Prefix => "\0firecloud\0"u8;
 
-    /// <summary>True for a key that users may not name.</summary>
-    /// <param name="key">The key.</param>
+    /// <summary>Returns true if the key is reserved, which means that clients cannot access it.</summary>
+    /// <param name="key">The key to test.</param>
     public static bool Contains(Key key) => key.Span.StartsWith(Prefix);
 
-    /// <summary>A reserved key.</summary>
-    /// <param name="name">What it is for.</param>
+    /// <summary>Creates a key with the reserved prefix.</summary>
+    /// <param name="name">The name that follows the prefix.</param>
     public static Key Create(string name) => new([.. Prefix, .. Encoding.UTF8.GetBytes(name)]);
 }

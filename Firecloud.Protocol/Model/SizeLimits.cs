@@ -1,25 +1,30 @@
 namespace Firecloud.Protocol;
 
-/// <summary>What the caller may send: lengths in bytes.</summary>
-/// <param name="Key">Longest key.</param>
-/// <param name="Value">Longest value.</param>
+/// <summary>The maximum sizes of the keys and values that clients may send.</summary>
+/// <param name="Key">The maximum key length, in bytes.</param>
+/// <param name="Value">The maximum value length, in bytes.</param>
 public sealed record SizeLimits(int Key, int Value)
 {
-    /// <summary>Why a client's request is refused, or null.</summary>
-    /// <param name="key">The key.</param>
-    /// <param name="value">The value's length; 0 where there is none.</param>
+    /// <summary>
+    /// Checks that a key is not reserved and that the key and value are within the limits. Returns an error message, or null if
+    /// the request is valid.
+    /// </summary>
+    /// <param name="key">The key of the request.</param>
+    /// <param name="value">The length of the value in bytes, or 0 if the request has no value.</param>
     public string? Violation(Key key, int value) =>
         ReservedKeys.Contains(key)
-            ? "Keys that begin with a zero byte, 'firecloud' and a zero byte are Firecloud's own; choose another."
+            ? "Keys that start with '\\0firecloud\\0' are reserved for internal use. Choose another key."
             : Violation(key.Length, value);
 
-    /// <summary>Why a request is refused for its size, or null.</summary>
-    /// <param name="key">The key's length.</param>
-    /// <param name="value">The value's length; 0 where there is none.</param>
+    /// <summary>
+    /// Checks the key and value lengths against the limits. Returns an error message, or null if both are valid.
+    /// </summary>
+    /// <param name="key">The length of the key, in bytes.</param>
+    /// <param name="value">The length of the value in bytes, or 0 if the request has no value.</param>
     public string? Violation(int key, int value) =>
-        key == 0 ? "The key is empty; a key has at least one byte."
-        : key > Key ? $"The key has {key} bytes; at most {Key} are allowed (firecloud.limits.key)."
+        key == 0 ? "The key is empty. A key must have at least one byte."
+        : key > Key ? $"The key has {key} bytes, but the limit is {Key} (firecloud.limits.key)."
         : value > Value
-            ? $"The value has {value} bytes; at most {Value} are allowed (firecloud.limits.value). Split it, or raise the limit on every node."
+            ? $"The value has {value} bytes, but the limit is {Value} (firecloud.limits.value). Split the value, or raise the limit on every node."
         : null;
 }

@@ -1,181 +1,221 @@
-// Update.cs - one general read-modify-write as data: under a condition, change the value and its expiry, and say what to return.
-// The owner decides it (Decide) on the key's newest record; what commands need goes into data here and not into more kinds.
+// An Update describes a general read-modify-write as data: a condition, a change to the value, an expiration rule, and what to
+// return. The shard owner evaluates it against the key's latest record.
+//
+// To support a new command, extend Update instead of adding an OperationKind.
 using System.IO.Hashing;
 
 namespace Firecloud.Protocol;
 
-/// <summary>When an update is done. Append only: the numbers are on the wire.</summary>
+/// <summary>
+/// Specifies the condition under which an update is applied. Values may only be appended, because they are part of the wire
+/// format.
+/// </summary>
 public enum UpdateCondition : byte
 {
-    /// <summary>Always.</summary>
+    /// <summary>The update is unconditional.</summary>
     None = 1,
 
-    /// <summary>There is no value.</summary>
+    /// <summary>The key must have no value.</summary>
     Absent = 2,
 
-    /// <summary>There is a value.</summary>
+    /// <summary>The key must have a value.</summary>
     Present = 3,
 
-    /// <summary>The value equals <see cref="Operation.Expected"/>.</summary>
+    /// <summary>The value must equal <see cref="Operation.Expected"/>.</summary>
     ValueEquals = 4,
 
-    /// <summary>The key's version is <see cref="Operation.ExpectedVersion"/>; none for an absent key.</summary>
+    /// <summary>
+    /// The key's version must equal <see cref="Operation.ExpectedVersion"/>. An absent key has the version none.
+    /// </summary>
     VersionEquals = 5,
 
-    /// <summary>There is no value, or another than <see cref="Operation.Expected"/>.</summary>
+    /// <summary>The value must be absent or differ from <see cref="Operation.Expected"/>.</summary>
     ValueDiffers = 6,
 
-    /// <summary>There is a value, and its digest is <see cref="Operation.Expected"/>: 8 bytes, XXH3 with the highest first.</summary>
+    /// <summary>
+    /// The key must have a value whose digest equals <see cref="Operation.Expected"/>. The digest is the 64-bit XXH3 hash in
+    /// big-endian byte order.
+    /// </summary>
     DigestEquals = 7,
 
-    /// <summary>There is no value, or one of another digest than <see cref="Operation.Expected"/>.</summary>
+    /// <summary>The value must be absent or have a digest that differs from <see cref="Operation.Expected"/>.</summary>
     DigestDiffers = 8,
 }
 
-/// <summary>What an update makes of the value. Append only: the numbers are on the wire.</summary>
+/// <summary>
+/// Specifies how an update changes the value. Values may only be appended, because they are part of the wire format.
+/// </summary>
 public enum UpdateChange : byte
 {
-    /// <summary>Nothing; without a value the condition does not hold.</summary>
+    /// <summary>Leaves the value unchanged. The condition fails if the key has no value.</summary>
     Keep = 1,
 
-    /// <summary>It becomes <see cref="Operation.Value"/>.</summary>
+    /// <summary>Replaces the value with <see cref="Operation.Value"/>.</summary>
     Set = 2,
 
-    /// <summary><see cref="Operation.Value"/> is added to its end; an absent one counts as empty.</summary>
+    /// <summary>Appends <see cref="Operation.Value"/> to the value. An absent value is treated as empty.</summary>
     Append = 3,
 
     /// <summary>
-    /// <see cref="Operation.Value"/> replaces what is at <see cref="Update.Offset"/>; zero bytes fill what is missing before it.
+    /// Overwrites the bytes at <see cref="Update.Offset"/> with <see cref="Operation.Value"/>. A value that is too short is
+    /// padded with zero bytes.
     /// </summary>
     SetRange = 4,
 
-    /// <summary>It is removed; without a value the condition does not hold.</summary>
+    /// <summary>Deletes the key. The condition fails if the key has no value.</summary>
     Delete = 5,
 
-    /// <summary><see cref="Operation.Value"/>, a decimal number as text, is added; an absent value counts as 0.</summary>
+    /// <summary>
+    /// Adds the decimal number that <see cref="Operation.Value"/> contains as text. An absent value is treated as 0.
+    /// </summary>
     AddDecimal = 6,
 
     /// <summary>
-    /// The bit at <see cref="Update.Offset"/> becomes <see cref="Operation.Value"/>, a byte of 0 or 1; the first bit is the highest
-    /// of the first byte, and zero bytes fill what is missing. The answer's number is the bit before.
+    /// Sets the bit at <see cref="Update.Offset"/> to <see cref="Operation.Value"/>, which is a single byte of 0 or 1, and
+    /// returns the previous bit. Bit 0 is the most significant bit of the first byte. A value that is too short is padded with
+    /// zero bytes.
     /// </summary>
     SetBit = 7,
 
-    /// <summary>Fields of a hash become those of <see cref="Operation.Value"/>, which is a hash; the answer: how many are new.</summary>
+    /// <summary>
+    /// Sets the hash fields that <see cref="Operation.Value"/> contains, and returns the number of added fields.
+    /// </summary>
     HashSet = 8,
 
-    /// <summary>The same for one field, where there is none of its name; else the condition does not hold.</summary>
+    /// <summary>Sets one hash field if it does not exist yet. The condition fails if the field exists.</summary>
     HashSetAbsent = 9,
 
     /// <summary>
-    /// The fields that <see cref="Operation.Value"/> names, as a hash, are removed, and with the last one the value; the answer: how many
-    /// there were. Without any the condition does not hold.
+    /// Removes the hash fields that <see cref="Operation.Value"/> lists, and returns the number of removed fields. Removing the
+    /// last field deletes the key. The condition fails if none of the fields exists.
     /// </summary>
     HashRemove = 10,
 
-    /// <summary>A whole number as text, the one field of <see cref="Operation.Value"/>, is added; the answer is the sum.</summary>
+    /// <summary>
+    /// Adds an integer to one hash field and returns the sum. <see cref="Operation.Value"/> contains the field name and the
+    /// integer as text.
+    /// </summary>
     HashAdd = 11,
 
-    /// <summary>The same with a decimal number.</summary>
+    /// <summary>
+    /// Adds a decimal number to one hash field. <see cref="Operation.Value"/> contains the field name and the number as text.
+    /// </summary>
     HashAddDecimal = 12,
 }
 
-/// <summary>What becomes of the expiry. Append only: the numbers are on the wire.</summary>
+/// <summary>
+/// Specifies how an update changes the expiration. Values may only be appended, because they are part of the wire format.
+/// </summary>
 public enum ExpiryRule : byte
 {
-    /// <summary>It stays.</summary>
+    /// <summary>Keeps the current expiration.</summary>
     Keep = 1,
 
-    /// <summary>The value never expires.</summary>
+    /// <summary>Removes the expiration, so that the value never expires.</summary>
     None = 2,
 
-    /// <summary>It becomes <see cref="Operation.ExpiresAt"/>.</summary>
+    /// <summary>Sets the expiration to <see cref="Operation.ExpiresAt"/>.</summary>
     At = 3,
 
-    /// <summary>A lease lasts as long again; without one nothing is written, and the answer tells what is there.</summary>
+    /// <summary>
+    /// Restarts the value's lease with its full duration. If the value has no lease, nothing is written and the result contains
+    /// the current value.
+    /// </summary>
     Renew = 4,
 }
 
 /// <summary>
-/// What must hold of the expiry there is, all of them. A value that never expires counts as expiring later than any time.
+/// Specifies conditions on the current expiration, all of which must be met. A value without an expiration is treated as expiring
+/// later than any time.
 /// </summary>
 [Flags]
 public enum ExpiryConditions : byte
 {
-    /// <summary>Nothing.</summary>
+    /// <summary>No condition applies to the expiration.</summary>
     None = 0,
 
-    /// <summary>There is none (NX).</summary>
+    /// <summary>The value must have no expiration (the Redis NX option).</summary>
     Unset = 1,
 
-    /// <summary>There is one (XX).</summary>
+    /// <summary>The value must have an expiration (the Redis XX option).</summary>
     Set = 2,
 
-    /// <summary>The new one is later (GT).</summary>
+    /// <summary>The new expiration must be later than the current one (the Redis GT option).</summary>
     Later = 4,
 
-    /// <summary>The new one is earlier (LT).</summary>
+    /// <summary>The new expiration must be earlier than the current one (the Redis LT option).</summary>
     Earlier = 8,
 }
 
-/// <summary>A read-modify-write. Immutable; the bytes it works with are those of its <see cref="Operation"/>.</summary>
+/// <summary>
+/// An immutable description of a read-modify-write. The operands are stored in the enclosing <see cref="Operation"/>.
+/// </summary>
 public sealed record Update
 {
-    /// <summary>Bytes of a value's digest.</summary>
+    /// <summary>The length of a value's digest, in bytes.</summary>
     internal const int DigestBytes = 8;
 
-    /// <summary>When it is done.</summary>
+    /// <summary>Gets the condition under which the update is applied.</summary>
     public UpdateCondition If { get; init; } = UpdateCondition.None;
 
-    /// <summary>What it makes of the value.</summary>
+    /// <summary>Gets the change that the update makes to the value.</summary>
     public required UpdateChange Change { get; init; }
 
-    /// <summary>SetRange: the place of the first byte, from 0. SetBit: the place of the bit.</summary>
+    /// <summary>
+    /// Gets the zero-based byte offset for <see cref="UpdateChange.SetRange"/>, or the bit offset for
+    /// <see cref="UpdateChange.SetBit"/>.
+    /// </summary>
     public int Offset { get; init; }
 
-    /// <summary>What becomes of the expiry.</summary>
+    /// <summary>Gets the change that the update makes to the expiration.</summary>
     public ExpiryRule Expiry { get; init; } = ExpiryRule.Keep;
 
-    /// <summary>What must hold of the expiry there is.</summary>
+    /// <summary>Gets the conditions that the current expiration must meet.</summary>
     public ExpiryConditions ExpiryIf { get; init; }
 
-    /// <summary>The value that it leaves is part of the answer.</summary>
+    /// <summary>Gets a value indicating whether the result includes the new value.</summary>
     public bool ReturnsNew { get; init; }
 
-    /// <summary>A hash is left as it is, and the outcome is <see cref="Outcome.NotANumber"/>. Changes of parts do so always.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the update fails with <see cref="Outcome.NotANumber"/> if the current value is a hash.
+    /// Partial changes such as <see cref="UpdateChange.Append"/> always fail on a hash.
+    /// </summary>
     public bool SparesHashes { get; init; }
 
-    /// <summary>Its condition compares with <see cref="Operation.Expected"/>.</summary>
+    /// <summary>Gets a value indicating whether the update's condition uses <see cref="Operation.Expected"/>.</summary>
     internal bool Compares => ComparesWith(If);
 
-    /// <summary>A condition that compares with <see cref="Operation.Expected"/>.</summary>
+    /// <summary>Returns true if the given condition uses <see cref="Operation.Expected"/>.</summary>
     internal static bool ComparesWith(UpdateCondition condition) =>
         condition is UpdateCondition.ValueEquals or >= UpdateCondition.ValueDiffers;
 
     private bool ComparesDigests => If is UpdateCondition.DigestEquals or UpdateCondition.DigestDiffers;
 
-    /// <summary>What is wrong with an operation of this kind, or null.</summary>
-    /// <param name="operation">The operation that carries this.</param>
+    /// <summary>Validates this update and its operands. Returns an error message, or null if they are valid.</summary>
+    /// <param name="operation">The operation that contains this update and its operands.</param>
     internal string? Wrong(Operation operation)
     {
         var takesValue = Change is not (UpdateChange.Keep or UpdateChange.Delete);
-        return takesValue != (operation.Value is not null) ? $"{Change} {(takesValue ? "without" : "with")} a value."
-            : Compares != (operation.Expected is not null) ? $"The condition {If} and the value expected don't fit."
-            : ComparesDigests && operation.Expected!.Length != DigestBytes ? $"A digest of {operation.Expected!.Length} bytes."
-            : Offset < 0 ? $"Offset {Offset}."
-            : Change == UpdateChange.SetRange && operation.Value!.Length == 0 ? "SetRange of no bytes."
-            : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit of what is neither 0 nor 1."
+        return takesValue != (operation.Value is not null) ? $"{Change} {(takesValue ? "requires" : "does not accept")} a value."
+            : Compares != (operation.Expected is not null) ? $"The condition {If} {(Compares ? "requires" : "does not accept")} an expected value."
+            : ComparesDigests && operation.Expected!.Length != DigestBytes ? $"The digest has {operation.Expected!.Length} bytes, but it must have {DigestBytes}."
+            : Offset < 0 ? $"The offset is {Offset}, but it must not be negative."
+            : Change == UpdateChange.SetRange && operation.Value!.Length == 0 ? "SetRange requires at least one byte."
+            : Change == UpdateChange.SetBit && operation.Value is not [0 or 1] ? "SetBit requires a value of 0 or 1."
             : HashEdit.Is(Change) && HashEdit.Wrong(Change, operation.Value!) is { } wrong ? wrong
-            : Expiry == ExpiryRule.At && operation.ExpiresAt < 1 ? $"An expiry at {operation.ExpiresAt}; the first is 1."
-            : (byte)ExpiryIf > 15 ? $"Expiry conditions {(byte)ExpiryIf}."
+            : Expiry == ExpiryRule.At && operation.ExpiresAt < 1 ? $"The expiration time is {operation.ExpiresAt}, but it must be at least 1."
+            : (byte)ExpiryIf > 15 ? $"The expiration conditions {(byte)ExpiryIf} contain unknown flags."
             : null;
     }
 
-    /// <summary>What it does to a record.</summary>
-    /// <param name="operation">The operation that carries this.</param>
-    /// <param name="record">The key's newest record; its value has not expired.</param>
-    /// <param name="mostValue">The longest value allowed.</param>
-    /// <param name="expiresAt">The new expiry, in milliseconds since 1970, where its rule sets one; now, where it renews one.</param>
+    /// <summary>Evaluates this update against a record without modifying the record.</summary>
+    /// <param name="operation">The operation that contains this update and its operands.</param>
+    /// <param name="record">The key's latest record, whose value must not have expired.</param>
+    /// <param name="mostValue">The maximum length of the resulting value, in bytes.</param>
+    /// <param name="expiresAt">
+    /// The new expiration time for <see cref="ExpiryRule.At"/>, or the current time for <see cref="ExpiryRule.Renew"/>, in Unix
+    /// milliseconds.
+    /// </param>
     internal Decision Decide(Operation operation, Record record, int mostValue, long expiresAt)
     {
         if ((SparesHashes || ChangesPart) && HashValue.IsHash(record.Value))
@@ -265,9 +305,10 @@ public sealed record Update
             UpdateCondition.ValueDiffers => !IsExpected(operation, record.Value),
             UpdateCondition.DigestEquals => IsExpected(operation, DigestOf(record.Value)),
             UpdateCondition.DigestDiffers => !IsExpected(operation, DigestOf(record.Value)),
-            _ => throw new InvariantViolationException($"Condition {If}; only the codec's checked ones reach this."),
+            _ => throw new InvariantViolationException($"Unknown update condition {If}. The decoder should have rejected it."),
         };
-        // 0 is never, which is later than any time, the last one too.
+        // Subtracting 1 in unsigned arithmetic maps 0 (no expiration) to the maximum, so that it compares as later than every
+        // real time.
         var now = unchecked((ulong)record.Expires - 1);
         var then = Expiry == ExpiryRule.At ? unchecked((ulong)expiresAt - 1) : ulong.MaxValue;
         return holds
@@ -280,7 +321,7 @@ public sealed record Update
     private static bool IsExpected(Operation operation, byte[]? value) =>
         value is not null && value.AsSpan().SequenceEqual(operation.Expected);
 
-    /// <summary>A value's digest, as Redis' DIGEST has it.</summary>
-    /// <param name="value">Null: none.</param>
+    /// <summary>Computes the digest of a value in the same way as the Redis DIGEST command.</summary>
+    /// <param name="value">The value to hash. If it is null, the method returns null.</param>
     internal static byte[]? DigestOf(byte[]? value) => value is null ? null : XxHash3.Hash(value);
 }

@@ -1,41 +1,50 @@
 namespace Firecloud.Protocol;
 
-/// <summary>How many votes each member has; a quorum is more than half of all of them.</summary>
-/// <remarks>Weighted voting: Gifford 1979; protocol.md section 2. Any two quorums share a member.</remarks>
+/// <summary>The number of votes of each member. A quorum is any set of members with more than half of all votes.</summary>
+/// <remarks>
+/// Any two quorums have a member in common. See Gifford, "Weighted Voting for Replicated Data" (1979), and "Voting" in
+/// docs/protocol.md.
+/// </remarks>
 public sealed class Votes
 {
-    /// <summary>The most members one replica group may have: an answer mask and the inlined tallies are sized by it.</summary>
+    /// <summary>
+    /// The maximum number of members in a replica group. Member bit masks and inline arrays are sized for this limit.
+    /// </summary>
     public const int MaxMembers = 8;
 
     private readonly int[] _votes;
 
-    /// <summary>Creates the table.</summary>
-    /// <param name="votes">One entry per place, 1 to 8 places, each 0 to 100 votes.</param>
-    /// <exception cref="ArgumentException">No votes at all, or a number out of range; the message names value and
-    /// limit.</exception>
+    /// <summary>Creates a vote distribution in which every slot has a member.</summary>
+    /// <param name="votes">The number of votes of each member slot, from 0 to 100. The list must have 1 to 8 entries.</param>
+    /// <exception cref="ArgumentException">
+    /// The number of slots or a vote count is out of range, or all vote counts are 0.
+    /// </exception>
     public Votes(IReadOnlyList<int> votes)
         : this(votes, ~0u) { }
 
-    /// <summary>Creates the table of a group with empty places.</summary>
-    /// <param name="votes">One entry per place, 1 to 8 places, each 0 to 100 votes.</param>
-    /// <param name="members">The places with a member; bit i is place i. The others have no votes.</param>
-    /// <exception cref="ArgumentException">No votes at all, or a number out of range; the message names value and
-    /// limit.</exception>
+    /// <summary>Creates a vote distribution that may contain vacant slots.</summary>
+    /// <param name="votes">The number of votes of each member slot, from 0 to 100. The list must have 1 to 8 entries.</param>
+    /// <param name="members">
+    /// The occupied slots, as a bit mask in which bit i represents slot i. Vacant slots must have 0 votes.
+    /// </param>
+    /// <exception cref="ArgumentException">
+    /// The number of slots or a vote count is out of range, or all vote counts are 0.
+    /// </exception>
     internal Votes(IReadOnlyList<int> votes, uint members)
     {
         if (votes.Count is < 1 or > MaxMembers)
         {
-            throw new ArgumentException($"{votes.Count} members were given; a group has 1 to {MaxMembers}.");
+            throw new ArgumentException($"The replica group has {votes.Count} members, but it must have between 1 and {MaxMembers}.");
         }
         foreach (var each in votes)
         {
             if (each is < 0 or > 100)
-                throw new ArgumentException($"A member has {each} votes; 0 to 100 are allowed.");
+                throw new ArgumentException($"A member has {each} votes, but the number must be between 0 and 100.");
         }
         _votes = [.. votes];
         Total = _votes.Sum();
         if (Total == 0)
-            throw new ArgumentException("All members have 0 votes, so no quorum exists; give at least one member a vote.");
+            throw new ArgumentException("All members have 0 votes, so no quorum exists. Give at least one member a vote.");
         Quorum = Total / 2 + 1;
         AllMembers = members & ((1u << _votes.Length) - 1);
         Invariant.That(Of(~AllMembers) == 0);
@@ -43,24 +52,24 @@ public sealed class Votes
         Master = _votes.Count(v => v == most) == 1 ? Array.IndexOf(_votes, most) : -1;
     }
 
-    /// <summary>Number of places. All of them have a member until the first one is removed.</summary>
+    /// <summary>Gets the number of member slots, including slots that are vacant because their member was removed.</summary>
     public int Members => _votes.Length;
 
-    /// <summary>Votes of all members together.</summary>
+    /// <summary>Gets the sum of the votes of all members.</summary>
     public int Total { get; }
 
-    /// <summary>Votes that decide: more than half of <see cref="Total"/>.</summary>
+    /// <summary>Gets the number of votes that a quorum requires, which is more than half of <see cref="Total"/>.</summary>
     public int Quorum { get; }
 
-    /// <summary>The mask with every member's bit set.</summary>
+    /// <summary>Gets the bit mask of all occupied member slots.</summary>
     public uint AllMembers { get; }
 
-    /// <summary>Votes of one member.</summary>
-    /// <param name="member">Index, from 0; beyond the last place there are none.</param>
+    /// <summary>Gets the number of votes of a member.</summary>
+    /// <param name="member">The zero-based member index. An index beyond the last slot has 0 votes.</param>
     public int this[int member] => member < _votes.Length ? _votes[member] : 0;
 
-    /// <summary>Votes of a set of members.</summary>
-    /// <param name="members">Bit i is member i.</param>
+    /// <summary>Returns the sum of the votes of a set of members.</summary>
+    /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
     public int Of(uint members)
     {
         var sum = 0;
@@ -72,15 +81,20 @@ public sealed class Votes
         return sum;
     }
 
-    /// <summary>True when the set of members is a quorum.</summary>
-    /// <param name="members">Bit i is member i.</param>
+    /// <summary>Returns true if the given members form a quorum.</summary>
+    /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
     public bool IsQuorum(uint members) => Of(members) >= Quorum;
 
-    /// <summary>The member with more votes than any other, or -1 where there is none: it breaks ties.</summary>
+    /// <summary>
+    /// Gets the index of the master, or -1 if there is none. The master is the member with more votes than any other, and it
+    /// breaks ties.
+    /// </summary>
     public int Master { get; }
 
-    /// <summary>True when every quorum of one shares a member with every quorum of the other (protocol.md section 9).</summary>
-    /// <param name="other">The votes in another epoch.</param>
+    /// <summary>
+    /// Returns true if every quorum of this vote distribution shares a member with every quorum of another distribution.
+    /// </summary>
+    /// <param name="other">The vote distribution of another epoch.</param>
     internal bool Meets(Votes other)
     {
         for (var members = 0u; members < 1u << MaxMembers; members++)
@@ -91,8 +105,10 @@ public sealed class Votes
         return true;
     }
 
-    /// <summary>How many sets of these members are quorums, of members that have votes.</summary>
-    /// <param name="members">Bit i is member i.</param>
+    /// <summary>
+    /// Returns the number of distinct quorums that the given members can form. Members without votes are ignored.
+    /// </summary>
+    /// <param name="members">The members, as a bit mask in which bit i represents member i.</param>
     internal int Quorums(uint members)
     {
         for (var i = 0; i < _votes.Length; i++)
@@ -100,10 +116,10 @@ public sealed class Votes
         return Enumerable.Range(0, 1 << _votes.Length).Count(set => ((uint)set & ~members) == 0 && IsQuorum((uint)set));
     }
 
-    /// <summary>By place.</summary>
+    /// <summary>Returns a copy of the vote counts, indexed by member slot.</summary>
     internal int[] ToArray() => [.. _votes];
 
-    /// <summary>True when both give every place the same votes.</summary>
+    /// <summary>Returns true if both distributions assign the same number of votes to every slot.</summary>
     internal bool Equal(Votes other)
     {
         for (var i = 0; i < MaxMembers; i++)
@@ -114,6 +130,6 @@ public sealed class Votes
         return true;
     }
 
-    /// <summary>For example 2,1,1,1.</summary>
+    /// <summary>Returns the vote counts separated by commas, for example "2,1,1,1".</summary>
     public override string ToString() => string.Join(',', _votes);
 }

@@ -1,31 +1,33 @@
-// Admission.cs - what a coordinator believes of those who ask it: rules 8 and 9 of protocol.md, section 6.
+// Admission control enforces the ballot jump limit, the evicted gateway rule and the takeover rate limit (see "At-most-once
+// execution" in docs/protocol.md).
 //
-// INPUTS   every request of another gateway, before anything else looks at it; Settle after every run of inputs.
-// OUTPUTS  replies, through the Proposer, to what is not admitted.
-// WATCH    what is admitted here may be passed on to another node, which believes this one.
+// Every request from a remote gateway must pass through this class first, and Settle must be called after each batch of inputs.
+// An admitted request may be forwarded to another node, which trusts this node and does not apply the limits for clients again.
 namespace Firecloud.Protocol;
 
-/// <summary>Lets requests of other gateways through to the proposer, or answers them.</summary>
+/// <summary>Checks requests from remote gateways, and either passes them to the proposer or rejects them.</summary>
 internal sealed class Admission(Proposer proposer)
 {
     private const int MostDoubted = 1024;
 
     /// <summary>
-    /// For so long a shard stays with its owner before clients make this node move it again: what is under way has ended by then.
+    /// The minimum time between two client-triggered takeovers of a shard, in milliseconds. The interval lets in-flight
+    /// operations complete.
     /// </summary>
     private const int MovesEveryMs = 500;
 
     private readonly ProposerContext _context = proposer.Context;
     private readonly List<Doubt> _doubts = [];
 
-    // For a client: to this node, or where another holds it.
+    // The time of the last client-triggered ballot change per shard, tracked separately for this node and for a remote owner.
     private readonly Dictionary<(ShardOwner, bool IsAnothers), long> _movedMs = [];
 
     /// <summary>
-    /// Takes a request. One that is not to be run is answered, at once or when a quorum has told what it knows.
+    /// Admits or rejects a request. A request with an implausibly high ballot receives its reply only after a quorum has been
+    /// consulted.
     /// </summary>
-    /// <param name="request">The request.</param>
-    /// <param name="gateway">Whose it is.</param>
+    /// <param name="request">The request to check.</param>
+    /// <param name="gateway">The gateway that sent the request.</param>
     public void Submit(Request request, GatewayPeer gateway)
     {
         if (!Admits(request, gateway))
@@ -35,7 +37,8 @@ internal sealed class Admission(Proposer proposer)
         proposer.Submit(request, MayPassOn(request) ? new Passable(gateway, request) : gateway);
         if (gateway.From.IsTrusted)
             return;
-        // Only what has moved a shard counts: who asks for it in vain keeps nobody else from it.
+        // Only requests that actually changed the ballot count towards the rate limit, so that unsuccessful requests cannot block
+        // other clients.
         if (owner.Ballot != ballot)
             _movedMs[(owner, false)] = _context.NowMs;
         if (!owner.Holds && owner.HighestSeen != seen && MayPassOn(request))
@@ -58,10 +61,11 @@ internal sealed class Admission(Proposer proposer)
         }
         if (!gateway.From.IsTrusted && MovesTooSoon(request, owner, least))
         {
-            _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.Busy)); // the same attempt comes again
+            _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.Busy)); // The gateway retries the same attempt.
             return false;
         }
-        // Under a floor above the ballot that is held nothing is run blindly: the owner takes a higher one, and names that.
+        // A request whose floor is above the current ballot needs no check here, because the owner first takes a higher ballot
+        // and returns it to the gateway.
         var isFirstWrite =
             request.Attempt == 1
             && !request.Operation.IsGet
@@ -70,14 +74,14 @@ internal sealed class Admission(Proposer proposer)
             && request.Floor.Ballot <= owner.Ballot;
         if (!isFirstWrite || _context.Rules.IsSentSince(request, gateway.KnownFrom))
             return true;
-        // The same attempt comes again at once, with a floor that shows when it was sent: a version that nothing has, and
-        // nothing will have.
+        // Return a new, unused version as the floor. The gateway immediately resends the attempt with that floor, which proves
+        // that the attempt is recent.
         var reply = Reply(request, ReplyStatus.OtherBallot) with { Ballot = owner.Ballot, Chosen = owner.NextVersion() };
         _context.Outbox.Reply(gateway, reply);
         return false;
     }
 
-    /// <summary>Answers those whose question is answered.</summary>
+    /// <summary>Replies to the requests whose ballot verification has completed or become obsolete.</summary>
     public void Settle()
     {
         if (_doubts.Count == 0)
@@ -87,12 +91,13 @@ internal sealed class Admission(Proposer proposer)
             Refuse(
                 doubt.Request,
                 doubt.Gateway,
-                $"It names round {doubt.Named.Round} of its shard's ballots; "
-                    + $"a quorum knows of none above {doubt.Asked.Round}. "
-                    + "What this client remembers of the cluster is wrong: start it anew."
+                $"The request refers to ballot round {doubt.Named.Round} of its shard, "
+                    + $"but a quorum knows of no round above {doubt.Asked.Round}. "
+                    + "The client's cached cluster state is invalid. Restart the client."
             );
         }
-        // What was asked under is outdated, or nobody answers: the same attempt comes again.
+        // If the ballot has been superseded or the quorum is lost, the verification is inconclusive and the gateway must retry
+        // the same attempt.
         foreach (var doubt in _doubts.Where(IsVoid))
         {
             _context.Rounds.Remove(doubt.Question);
@@ -101,14 +106,14 @@ internal sealed class Admission(Proposer proposer)
         _doubts.RemoveAll(d => d.Question.Done || IsVoid(d));
     }
 
-    // Every change of a ballot leaves undecided what is under way: one client that asks for one each millisecond would keep all
-    // others' writes from being done (rule 10). What is passed on with a ballot that is new here may move the shard at its
-    // holder, who believes this node.
+    // Enforces the takeover rate limit. Every ballot change leaves in-flight writes undecided, so a client that forced one every
+    // millisecond would starve all other writers. Forwarded requests are limited too, because the remote owner trusts this node
+    // and would adopt their ballot.
     private bool MovesTooSoon(Request request, ShardOwner owner, Ballot least)
     {
         if (Proposer.MayRead(request, owner))
             return false;
-        // Under the ballot that is held an attempt runs as it is (rule 2).
+        // An attempt that specifies the current ballot does not need a higher one, so only its floor can force a ballot change.
         var asked = request.Named == owner.Ballot ? request.Floor.Ballot : least;
         var (isHigher, isAnothers) = (asked > owner.HighestSeen, _context.Reach.ShouldAskHolder(owner, request, asked));
         return ((owner.Holds ? isHigher : !isAnothers) && !MayMove(owner, isAnothers: false))
@@ -120,16 +125,17 @@ internal sealed class Admission(Proposer proposer)
 
     private static bool MayPassOn(Request request) => (request.Mode & RequestMode.PassOn) != 0;
 
-    // The highest ballot seen here may be an old one. Where a quorum has promised a higher one, no quorum confirms the next.
+    // Checks whether a request's unusually high ballot is real, because the locally known ballot may be outdated. This node sends
+    // a Confirm for its own next ballot, which fails if a quorum has promised a higher one.
     private void AskQuorum(Request request, GatewayPeer gateway, ShardOwner owner, Ballot named)
     {
         if (!owner.Holds && _context.Reach.ShouldAskHolder(owner, request))
         {
-            // By the gateway itself: a holder believes what this node passes on.
+            // Redirect instead of forwarding, because the owner would trust the ballot in a request that this node forwards.
             _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.AskHolder) with { Ballot = owner.HighestSeen });
             return;
         }
-        // The question moves the shard here, whatever its answer is.
+        // The verification takes over the shard regardless of its result, so the takeover rate limit applies.
         if (_doubts.Count >= MostDoubted || (!gateway.From.IsTrusted && !owner.Holds && !MayMove(owner, isAnothers: false)))
         {
             _context.Outbox.Reply(gateway, Reply(request, ReplyStatus.Busy));

@@ -1,47 +1,53 @@
-// Coordinator.cs - one node's gateway (requests of its own clients) and proposer (shards it owns, and reads) together: batches,
-// the order of gateways, passing requests on. Without I/O, so that simulator and actor run the same code.
+// The coordinator combines a node's gateway, which handles requests from local clients, with its proposer, which serves owned
+// shards and quorum reads. It also batches messages, enforces per-gateway ordering and forwards requests. It performs no I/O, so
+// the simulator and the actor run the same code.
 //
-// Every input only fills outboxes. The driver calls Flush once per run of inputs and sends what it returns: what arrived
-// together goes out together, in few frames, and an idle node answers without waiting for a timer.
+// Inputs only add messages to outboxes. The hosting actor calls Flush after each batch of inputs and sends the result. Messages
+// that arrive together therefore leave together in few frames, and an idle node responds without waiting for a timer.
 namespace Firecloud.Protocol;
 
-/// <summary>What a coordinator sends after a run of inputs.</summary>
+/// <summary>The messages that a coordinator needs to send after a batch of inputs.</summary>
 internal sealed class CoordinatorOutput
 {
-    /// <summary>For the replicas of these members, the own one may be among them. Bit i is member i.</summary>
+    /// <summary>
+    /// Gets the requests for replicas, each with the bit mask of its recipients. The recipients may include the local replica.
+    /// </summary>
     public List<(uint Members, ReplicaRequest Request)> ToReplicas { get; } = [];
 
-    /// <summary>For other members' coordinators.</summary>
+    /// <summary>Gets the request batches for the coordinators of other members.</summary>
     public List<(int Member, RequestBatch Batch)> ToCoordinator { get; } = [];
 
-    /// <summary>For gateways of other nodes and of clients; the address is whatever the driver gave with their batch.</summary>
+    /// <summary>
+    /// Gets the reply batches for remote gateways, each with the opaque reply address that was passed in with the requests.
+    /// </summary>
     public List<(object Gateway, ReplyBatch Batch)> ToGateway { get; } = [];
 }
 
-/// <summary>Bounds of one coordinator.</summary>
-/// <param name="Gateway">Of its gateway.</param>
-/// <param name="Proposer">Of its proposer.</param>
-/// <param name="MaxGateways">Gateways whose order is remembered.</param>
-/// <param name="FrameSize">About how many bytes go into one batch.</param>
+/// <summary>The capacity limits and intervals of a coordinator.</summary>
+/// <param name="Gateway">The limits of the coordinator's gateway.</param>
+/// <param name="Proposer">The limits of the coordinator's proposer.</param>
+/// <param name="MaxGateways">The maximum number of remote gateways whose batch sequence numbers are tracked.</param>
+/// <param name="FrameSize">The approximate maximum size of one outgoing batch, in bytes.</param>
 internal sealed record CoordinatorLimits(GatewayLimits Gateway, ProposerLimits Proposer, int MaxGateways, int FrameSize)
 {
-    /// <summary>An idle node's inputs, its ticks, come this far apart, in milliseconds.</summary>
+    /// <summary>Gets the interval between timer ticks on an idle node, in milliseconds.</summary>
     public int TickMs { get; init; }
 
-    /// <summary>Milliseconds between two announcements.</summary>
+    /// <summary>Gets the interval between announcements of ballots and chosen versions, in milliseconds.</summary>
     public int AnnounceMs { get; init; }
 }
 
-/// <summary>Runs requests on one node.</summary>
+/// <summary>The state machine that executes or forwards the requests that arrive at one node.</summary>
 internal sealed class Coordinator
 {
     private const int MaxAnnouncedTo = 256;
 
-    /// <summary>An input that comes so much later than the next tick was due, in milliseconds: the process stood still.</summary>
+    /// <summary>The delay of a tick, in milliseconds, above which the process is considered to have been paused.</summary>
     private const int AsleepMs = 500;
 
     /// <summary>
-    /// Who asked within this time hears announcements, in milliseconds, and in any case who asked since the last one.
+    /// The time after its last request for which a gateway receives announcements, in milliseconds. The announcement interval
+    /// applies instead if it is longer.
     /// </summary>
     private const int RecentMs = 1000;
 
@@ -61,16 +67,18 @@ internal sealed class Coordinator
     private ulong _serial;
     private long _awakeMs = long.MaxValue;
 
-    /// <summary>Creates a coordinator.</summary>
-    /// <param name="configuration">The cluster.</param>
-    /// <param name="self">This member.</param>
-    /// <param name="boot">Of its ballots: everybody sees it in versions.</param>
-    /// <param name="limits">Bounds.</param>
-    /// <param name="jitter">For back-off only.</param>
-    /// <param name="rules">For tests; the protocol's where null.</param>
+    /// <summary>Creates the coordinator of one member.</summary>
+    /// <param name="configuration">The initial cluster configuration.</param>
+    /// <param name="self">The index of the local member.</param>
+    /// <param name="boot">
+    /// The random boot ID for this coordinator's ballots. The ID is visible to clients as part of each version.
+    /// </param>
+    /// <param name="limits">The capacity limits and intervals.</param>
+    /// <param name="jitter">The random number generator for retry jitter.</param>
+    /// <param name="rules">The protocol rules, or null for the standard rules. Tests pass mutants here.</param>
     /// <param name="gateway">
-    /// The number of its gateway, which only members are told: who knew it could write a record that says that a request of this
-    /// node is done. Tests have the boot for it.
+    /// The ID of the local gateway, or null in tests to use the boot ID. The ID must be disclosed only to members, because a
+    /// client that knew it could forge a deduplication entry for one of this node's requests.
     /// </param>
     public Coordinator(
         Configuration configuration,
@@ -92,21 +100,24 @@ internal sealed class Coordinator
         _passedOn = new PassedOn(limits.Proposer.MaxRounds);
     }
 
-    /// <summary>Of the configuration that it works by.</summary>
+    /// <summary>Gets the epoch of the coordinator's current configuration.</summary>
     public uint Epoch => _configuration.Epoch;
 
     public Proposer Proposer { get; private set; }
 
     public Gateway Gateway { get; }
 
-    /// <summary>False while the node belongs to no cluster: it takes no requests of other gateways.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the node has joined a cluster. While false, requests from remote gateways are
+    /// refused.
+    /// </summary>
     public bool IsReady { get; set; }
 
     /// <summary>
-    /// Another configuration holds. What this node owned it owns no more; the order of gateways, and what its own gateway has
-    /// under way, goes on (section 9).
+    /// Switches to a later configuration and gives up the ownership of all shards. The batch ordering of remote gateways and the
+    /// pending requests of the local gateway are preserved.
     /// </summary>
-    /// <param name="configuration">One that the own replica has adopted.</param>
+    /// <param name="configuration">The new configuration, which the local replica must already have installed.</param>
     public void Adopt(Configuration configuration)
     {
         if (configuration.Epoch <= _configuration.Epoch)
@@ -121,13 +132,13 @@ internal sealed class Coordinator
             Answer(lost.Gateway, LeftUndecided(lost.Request));
     }
 
-    /// <summary>A client's request at this node.</summary>
+    /// <summary>Submits a request from a local client to the node's gateway.</summary>
     public void Submit(PendingRequest pending) => Gateway.Submit(pending);
 
-    /// <summary>Requests of another node's gateway, or of a client's.</summary>
-    /// <param name="batch">The requests.</param>
-    /// <param name="replyTo">Where the replies go.</param>
-    /// <param name="from">Who sent them.</param>
+    /// <summary>Handles a batch of requests from the gateway of another node or of a client.</summary>
+    /// <param name="batch">The received batch.</param>
+    /// <param name="replyTo">The opaque address to which replies are sent.</param>
+    /// <param name="from">The authenticated identity of the sender.</param>
     public void OnRequests(RequestBatch batch, object replyTo, Requester from = default)
     {
         var peer = _gateways.Use(batch.Gateway, from, replyTo, _context.LastSequence);
@@ -144,7 +155,9 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>Replies of another coordinator.</summary>
+    /// <summary>
+    /// Handles replies from another coordinator. Replies to forwarded requests are relayed to the original gateway.
+    /// </summary>
     public void OnReplies(ReplyBatch batch)
     {
         foreach (var reply in batch.Replies)
@@ -157,7 +170,8 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// What the own replica has promised, by shard: the first ballots taken outrank it, or their writes would be refused.
+    /// Records the ballots that the local replica has promised, indexed by shard. The coordinator must start above these ballots,
+    /// or the replica would reject its writes.
     /// </summary>
     public void OnPromises(IReadOnlyList<Ballot> promised)
     {
@@ -168,7 +182,7 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>Another owner's announcements.</summary>
+    /// <summary>Handles the ballots and chosen versions that another shard owner has announced.</summary>
     public void OnAnnouncements(AnnouncementBatch batch)
     {
         foreach (var each in batch.Announcements)
@@ -178,7 +192,7 @@ internal sealed class Coordinator
         }
     }
 
-    /// <summary>A replica asks for records to be written again (section 8).</summary>
+    /// <summary>Handles a replica's request to rewrite records or to check expired values.</summary>
     public void OnRefresh(RefreshRequest request)
     {
         foreach (var key in request.TooOld)
@@ -189,35 +203,42 @@ internal sealed class Coordinator
             Proposer.Expire(key);
     }
 
-    /// <summary>The members that can be reached and vote, self included where it votes. Steers only.</summary>
-    /// <param name="members">Bit i is member i.</param>
-    /// <param name="suspected">Those that have been silent for a while: others are asked rather than them, but they
-    /// count.</param>
+    /// <summary>
+    /// Updates the sets of reachable and suspected members. The sets are routing hints, and safety does not depend on them.
+    /// </summary>
+    /// <param name="members">
+    /// The bit mask of the reachable members that can vote, including the local member if it can vote.
+    /// </param>
+    /// <param name="suspected">
+    /// The bit mask of the members that have recently stopped responding. Requests avoid these members, but their votes still
+    /// count.
+    /// </param>
     public void SetReachable(uint members, uint suspected = 0)
     {
         Proposer.SetReachable(members, suspected);
         Gateway.SetReachable(members, suspected);
-        // Their gateways see this node, not the holder, and would wait for their patience to end.
+        // Notify the gateways of requests that were forwarded to a lost owner. Those gateways cannot observe the owner's failure
+        // and would otherwise wait for a timeout.
         foreach (var lost in _passedOn.TakeLost(members & ~suspected))
             Answer(lost.Gateway, LeftUndecided(lost.Request));
     }
 
-    /// <summary>The members whose disk has no room for new values. Steers only.</summary>
+    /// <summary>
+    /// Sets the bit mask of the members whose disks have no space for new values. Safety does not depend on this hint.
+    /// </summary>
     public void SetFull(uint members) => _context.Reach.Full = members;
 
-    /// <summary>
-    /// The wall clock, in milliseconds since 1970: judges expiries of keys that this node owns, and nothing else (section 11).
-    /// </summary>
+    /// <summary>Sets the wall-clock time in Unix milliseconds. The time is used only to evaluate expirations.</summary>
     public long WallMs
     {
         set => _context.WallMs = value;
     }
 
     /// <summary>
-    /// An input comes. After a pause others may own the shards: what is held is taken anew, and looked at before anything is
-    /// written.
+    /// Advances the clock before an input is processed. After a process pause, the coordinator gives up all shards, because other
+    /// nodes may have taken them over in the meantime.
     /// </summary>
-    /// <param name="nowMs">As <see cref="OnTick"/>.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void Wake(long nowMs)
     {
         if (nowMs > _awakeMs && nowMs - _awakeMs > _limits.TickMs + AsleepMs)
@@ -226,35 +247,41 @@ internal sealed class Coordinator
     }
 
     /// <summary>
-    /// Some replicas were asked rather than all: the driver shall call <see cref="Flush"/> within some milliseconds, whether
-    /// something comes or not.
+    /// Gets a value indicating whether requests are in flight to only some replicas and may need hedging. If true, the hosting
+    /// actor must call <see cref="Flush"/> within a few milliseconds, even if no input arrives.
     /// </summary>
     public bool MayBeLate => _context.Rounds.Questions.MayBeLate;
 
-    /// <summary>Time passes.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
+    /// <summary>Advances the clock and handles timeouts and retransmissions.</summary>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void OnTick(long nowMs)
     {
         Gateway.OnTick(nowMs);
         Proposer.OnTick(nowMs);
     }
 
-    /// <summary>Where the gateways are that asked lately: their floors stay new if they hear announcements too.</summary>
+    /// <summary>
+    /// Returns the reply addresses of the recently active gateways, which receive announcements so that their floors stay
+    /// current.
+    /// </summary>
     public IEnumerable<object> RecentGateways() =>
         _gateways.Recent(_context.NowMs - Math.Max(RecentMs, _limits.AnnounceMs), MaxAnnouncedTo).Select(g => g.ReplyTo);
 
-    /// <summary>What this node's shards have to announce, or null.</summary>
+    /// <summary>
+    /// Removes and returns the pending announcements for the shards that this node owns, or null if there are none.
+    /// </summary>
     public AnnouncementBatch? TakeAnnouncements()
     {
         var news = Proposer.Outbox.TakeAnnouncements();
-        // The own gateway has heard only of its own requests: one that another node took before would be unknown here.
+        // Inform the local gateway too, because it otherwise learns floors only from its own requests. With an outdated floor,
+        // the retry of a request that started on another node could end as unknown.
         foreach (var announcement in news)
             Gateway.OnAnnouncement(_self, announcement);
         return news.Count == 0 ? null : new AnnouncementBatch(_self, news);
     }
 
-    /// <summary>Closes a run of inputs.</summary>
-    /// <returns>What is to be sent.</returns>
+    /// <summary>Completes a batch of inputs and collects the resulting messages.</summary>
+    /// <returns>The messages that the caller must send.</returns>
     public CoordinatorOutput Flush()
     {
         var output = new CoordinatorOutput();
@@ -297,7 +324,7 @@ internal sealed class Coordinator
         }
     }
 
-    // This node's gateway and proposer talk without messages, until neither has anything to say.
+    // Passes requests and replies directly between the local gateway and the local proposer until both outboxes are empty.
     private void RunLocally()
     {
         var requests = Gateway.Outbox[_self];
@@ -318,7 +345,8 @@ internal sealed class Coordinator
         }
     }
 
-    // The gateway may not reach the holder, but this node does: the request goes on under this node's order, not the gateway's.
+    // Forwards a redirected request to the shard owner on behalf of a gateway that may be unable to reach the owner. Other
+    // replies go back to the gateway. A forwarded request is ordered with this node's batches instead of the gateway's.
     private void AnswerOrPassOn(Passable passable, Reply reply)
     {
         var holder = _configuration.Holder(reply.Shard, reply.Ballot, _context.Reach.Responsive);
@@ -328,7 +356,8 @@ internal sealed class Coordinator
             return;
         }
         var request = passable.Request with { Mode = (passable.Request.Mode | RequestMode.AsOwner) & ~RequestMode.PassOn };
-        // The holder believes this node, which has looked at nothing that a get names: a get needs neither.
+        // Clear the ballot and floor of a get, which needs neither. This node has not validated them, and the owner would trust
+        // them.
         if (request.Operation.IsGet)
             request = request with { Named = Ballot.None, Floor = EntryVersion.None };
         if (holder == _self)

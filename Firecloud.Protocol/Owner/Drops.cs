@@ -1,21 +1,26 @@
-// Drops.cs - when an owner has a tombstone dropped (protocol.md section 8): every member has accepted it, and a while has passed.
+// A shard owner purges a tombstone after every member has accepted it and a delay has passed (see "Tombstone purging" in
+// docs/protocol.md).
 //
-// WHY WAIT  a dropped tombstone leaves no trace of the requests before it, so whatever of the shard was under way then ends as
-//           unknown when it comes again (rule 5). What is older than every retry is missed by nobody.
+// The delay is needed because purging also discards the tombstone's deduplication list. A request in that shard that was in
+// flight at the time could then end as unknown when it is retried. After the delay, such retries have normally completed.
 namespace Firecloud.Protocol;
 
-/// <summary>Tombstones of one coordinator that every member has accepted.</summary>
+/// <summary>Queues the tombstones that every member has accepted, and purges them after a delay.</summary>
 internal sealed class Drops(ProposerContext context)
 {
     private readonly Queue<(AcceptRound Round, long DueMs)> _waiting = new();
     private readonly int _delayMs = context.Limits.DropAfterMs;
     private readonly int _most = context.Limits.MaxLingering;
-    private readonly long _mostBytes = context.Limits.Memory / 8; // a tombstone may keep the value before it
+    // A tombstone can be large, because it may retain the previous value.
+    private readonly long _mostBytes = context.Limits.Memory / 8;
     private long _bytes;
 
     public int Waiting => _waiting.Count;
 
-    /// <summary>An answer came for a decided tombstone.</summary>
+    /// <summary>
+    /// Handles a replica's response to the Accept of a chosen tombstone. The purge is scheduled once every member has accepted
+    /// the tombstone.
+    /// </summary>
     public void OnAnswer(AcceptRound round)
     {
         var votes = context.Configuration.Votes;
@@ -28,7 +33,10 @@ internal sealed class Drops(ProposerContext context)
             DropOldest();
     }
 
-    /// <summary>Time passes. While a member is out of reach nothing is dropped: it would miss it.</summary>
+    /// <summary>
+    /// Purges the tombstones that are due. Purging pauses while any member is unreachable, because that member would miss the
+    /// Purge request.
+    /// </summary>
     public void OnTick()
     {
         if (!context.Reach.IsEverybody)
@@ -37,7 +45,7 @@ internal sealed class Drops(ProposerContext context)
             DropOldest();
     }
 
-    // If it is still the newest of its key, nobody needs it any more.
+    // Removes the oldest tombstone from the queue, and purges it if it is still the latest record of its key.
     private void DropOldest()
     {
         var round = _waiting.Dequeue().Round;

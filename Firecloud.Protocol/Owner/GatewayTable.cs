@@ -1,17 +1,24 @@
 namespace Firecloud.Protocol;
 
-/// <summary>Who sends requests, as the transport has proved it. The default is a stranger.</summary>
-/// <param name="Address">The peer's own address: what it says under a gateway's number is no other peer's.</param>
-/// <param name="Host">Its machine: the gateways of one machine share what is remembered.</param>
-/// <param name="IsTrusted">It proved the members' secret: whatever round it names is believed (protocol.md section 6, rule
-/// 8).</param>
+/// <summary>
+/// The identity of a request's sender, as authenticated by the transport. The default value represents an untrusted sender.
+/// </summary>
+/// <param name="Address">
+/// The address of the peer. Gateway IDs are scoped to this address, so one peer cannot impersonate another peer's gateway.
+/// </param>
+/// <param name="Host">The host of the peer. All gateways on one host share one part of the gateway table.</param>
+/// <param name="IsTrusted">
+/// True if the peer has authenticated with the members' secret, which exempts it from the ballot jump limit for clients.
+/// </param>
 internal readonly record struct Requester(object? Address, string? Host, bool IsTrusted);
 
-/// <summary>A gateway that asks this coordinator: another node's, or a client's.</summary>
-/// <param name="id">Its random number.</param>
-/// <param name="from">The peer that it belongs to.</param>
-/// <param name="reply">Where its replies go; the driver's affair.</param>
-/// <param name="knownFrom">See <see cref="KnownFrom"/>.</param>
+/// <summary>The state that a coordinator keeps for a remote gateway, which belongs to another node or to a client.</summary>
+/// <param name="id">The random ID of the gateway.</param>
+/// <param name="from">The authenticated peer that runs the gateway.</param>
+/// <param name="reply">The opaque address to which the hosting actor sends replies.</param>
+/// <param name="knownFrom">
+/// The coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
+/// </param>
 internal sealed class GatewayPeer(ulong id, Requester from, object reply, ulong knownFrom)
 {
     public ulong Id { get; } = id;
@@ -19,15 +26,18 @@ internal sealed class GatewayPeer(ulong id, Requester from, object reply, ulong 
     public Requester From { get; } = from;
 
     /// <summary>
-    /// Its order may have been forgotten before this sequence was given: what it sent until then may be late. 0 where none was
-    /// ever forgotten.
+    /// Gets the coordinator's version sequence number when this entry was created, or 0 if no gateway had been evicted by then.
+    /// Requests that the gateway sent before that point may be out of order, because an earlier entry may have been evicted.
     /// </summary>
     public ulong KnownFrom { get; } = knownFrom;
 
-    /// <summary>The newest place it wrote from.</summary>
+    /// <summary>Gets or sets the reply address from the gateway's latest batch.</summary>
     public object ReplyTo { get; set; } = reply;
 
-    /// <summary>The last batch taken: requests of one gateway arrive in the order sent, or not at all (section 6).</summary>
+    /// <summary>
+    /// Gets or sets the sequence number of the last processed batch. Batches with the same or a lower number are discarded to
+    /// preserve ordering.
+    /// </summary>
     public ulong LastSerial { get; set; }
 
     public long LastUsedMs { get; set; }
@@ -35,26 +45,32 @@ internal sealed class GatewayPeer(ulong id, Requester from, object reply, ulong 
     public List<Reply> Replies { get; } = [];
 
     /// <summary>
-    /// Those that say <see cref="ReplyStatus.Invalid"/>: gateways that do not know it yet drop what comes in one frame with it.
+    /// Gets the pending replies with the status <see cref="ReplyStatus.Invalid"/>. They are sent separately, because older
+    /// gateways discard any frame that contains this status.
     /// </summary>
     public List<Reply> Refusals { get; } = [];
 }
 
 /// <summary>
-/// The order of every gateway's batches, within a bound. Who holds most of it makes room: a flood forgets its own.
+/// A bounded table that tracks the batch ordering of remote gateways. When the table is full, an entry of the host with the most
+/// entries is evicted, so a flooding host evicts only its own gateways.
 /// </summary>
-/// <param name="limit">Gateways remembered.</param>
+/// <param name="limit">The maximum number of tracked gateways.</param>
 internal sealed class GatewayTable(int limit)
 {
     private readonly Dictionary<Name, LinkedListNode<GatewayPeer>> _byId = [];
-    private readonly Dictionary<string, LinkedList<GatewayPeer>> _byHost = []; // each by use, the latest last
+    // Each list is ordered from least to most recently used.
+    private readonly Dictionary<string, LinkedList<GatewayPeer>> _byHost = [];
     private bool _hasForgotten;
 
     public int Count => _byId.Count;
 
-    /// <summary>Those that asked since a time: of each machine the latest first, and those first that have few.</summary>
-    /// <param name="sinceMs">The driver's clock.</param>
-    /// <param name="most">How many at most.</param>
+    /// <summary>
+    /// Returns the gateways that have sent requests since the given time. Hosts with few gateways come first, and each host's
+    /// gateways are ordered most recent first.
+    /// </summary>
+    /// <param name="sinceMs">The earliest time of last use, in monotonic milliseconds.</param>
+    /// <param name="most">The maximum number of gateways to return.</param>
     public IEnumerable<GatewayPeer> Recent(long sinceMs, int most)
     {
         foreach (var gateways in _byHost.Values.OrderBy(g => g.Count))
@@ -70,11 +86,11 @@ internal sealed class GatewayTable(int limit)
         }
     }
 
-    /// <summary>Finds or adds a gateway.</summary>
-    /// <param name="id">Its number.</param>
-    /// <param name="from">The peer that it belongs to.</param>
-    /// <param name="reply">Where it writes from.</param>
-    /// <param name="sequence">The highest that this coordinator has given to a version.</param>
+    /// <summary>Finds or adds the entry of a gateway and marks it as most recently used.</summary>
+    /// <param name="id">The ID of the gateway.</param>
+    /// <param name="from">The authenticated peer that runs the gateway.</param>
+    /// <param name="reply">The opaque address to which replies are sent.</param>
+    /// <param name="sequence">The highest sequence number that this coordinator has assigned to a version.</param>
     public GatewayPeer Use(ulong id, Requester from, object reply, ulong sequence)
     {
         if (_byId.TryGetValue(new Name(from.Address, id), out var node))
@@ -87,7 +103,8 @@ internal sealed class GatewayTable(int limit)
         }
         if (_byId.Count >= limit)
             ForgetOne();
-        var peer = new GatewayPeer(id, from, reply, _hasForgotten ? Math.Max(1, sequence) : 0); // what waits has no version yet
+        // Use at least 1, because 0 disables the check and queued requests may not have versions yet.
+        var peer = new GatewayPeer(id, from, reply, _hasForgotten ? Math.Max(1, sequence) : 0);
         var share = ShareOf(from);
         if (!_byHost.TryGetValue(share, out var own))
             _byHost.Add(share, own = new LinkedList<GatewayPeer>());
@@ -106,7 +123,7 @@ internal sealed class GatewayTable(int limit)
         _hasForgotten = true;
     }
 
-    // Members may run on the machine of a client.
+    // Members have their own group, so that a client on the same host cannot evict their entries.
     private static string ShareOf(Requester from) => from.IsTrusted ? "" : from.Host ?? "?";
 
     private readonly record struct Name(object? Address, ulong Id)

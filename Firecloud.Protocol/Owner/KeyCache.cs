@@ -2,25 +2,30 @@ using System.Numerics;
 
 namespace Firecloud.Protocol;
 
-/// <summary>The keys whose newest record this node's owners remember, within a number and within bytes.</summary>
-/// <param name="mostKeys">Keys. At most a tenth of them are such that were asked for once: most of these never are again.</param>
-/// <param name="mostBytes">Bytes of their records, about.</param>
+/// <summary>Limits the number and total size of the records that this node's shard owners cache.</summary>
+/// <param name="mostKeys">
+/// The maximum number of cached keys. At most a tenth of them are keys that were accessed only once, because most such keys are
+/// never accessed again.
+/// </param>
+/// <param name="mostBytes">The approximate maximum total size of the cached records, in bytes.</param>
 /// <remarks>
-/// S3-FIFO (Yang and others 2023): a short queue for those that are new, a long one for those that were asked for again, and a
-/// note of those that left the short one.
+/// The eviction policy is S3-FIFO (Yang et al. 2023). It uses a small queue for new keys, a main queue for keys that were
+/// accessed again, and a ghost table of keys that were evicted from the small queue.
 /// </remarks>
 internal sealed class KeyCache(int mostKeys, long mostBytes)
 {
-    private const int MostSpared = 64; // per look, and more where there are far too many
+    // The limit applies per eviction pass and is raised when the cache is far over capacity.
+    private const int MostSpared = 64;
     private const int MostNotes = 1 << 20;
-    private const int Ways = 4; // hashes that share a place: the last ones that left
+    // The associativity of the ghost table. Each bucket keeps the most recently evicted hashes.
+    private const int Ways = 4;
 
     private readonly int _mostOnce = Math.Min(mostKeys, Math.Max(1, mostKeys / 10));
     private readonly Queue<(ShardKeys Keys, KeyState State)> _once = new();
     private readonly Queue<(ShardKeys Keys, KeyState State)> _often = new();
-    private uint[] _left = []; // hashes
+    private uint[] _left = []; // The hash codes of the keys that were recently evicted from the small queue.
 
-    /// <summary>About how many bytes the records take.</summary>
+    /// <summary>Gets the approximate total size of the cached records, in bytes.</summary>
     public long Bytes { get; private set; }
 
     public void Add(ShardKeys keys, KeyState state)
@@ -30,15 +35,17 @@ internal sealed class KeyCache(int mostKeys, long mostBytes)
         (isBack ? _often : _once).Enqueue((keys, state));
     }
 
-    /// <summary>A key's newest record took the place of another; null is none.</summary>
+    /// <summary>Updates the cache size when a key's cached record is replaced. Null means that no record is cached.</summary>
     public void Replace(Record? before, Record? after) => Bytes += (after?.BytesHeld ?? 0) - (before?.BytesHeld ?? 0);
 
-    /// <summary>Removes what is too much, but for keys that were used again since they were last looked at.</summary>
+    /// <summary>
+    /// Evicts keys while the cache is over capacity. Keys that were accessed again since the previous pass are retained.
+    /// </summary>
     public void Evict()
     {
         Shorten(_once, static c => c._once.Count > c._mostOnce);
         Shorten(_often, static c => c.IsOver);
-        Shorten(_once, static c => c.IsOver); // all of the others may be under way
+        Shorten(_once, static c => c.IsOver); // All keys in the main queue may be in use and impossible to evict.
     }
 
     private bool IsOver => _once.Count + _often.Count > mostKeys || Bytes > mostBytes;
@@ -52,7 +59,8 @@ internal sealed class KeyCache(int mostKeys, long mostBytes)
             var isUsed = state.Uses > (queue == _once ? 1 : 0);
             if (isUsed || !keys.TryEvict(state))
             {
-                // Also what is under way: the short queue would be full of deletes that a member is still to take.
+                // Keys with in-flight work also move to the main queue. Otherwise, deletes that wait for an unreachable member
+                // would fill the small queue.
                 state.Uses = 0;
                 _often.Enqueue((keys, state));
                 spared++;

@@ -1,13 +1,16 @@
 namespace Firecloud.Protocol;
 
-/// <summary>What an owner knows of one key under its present ballot, its work in flight included.</summary>
-/// <param name="key">The key.</param>
-/// <param name="cache">Counts what it remembers.</param>
+/// <summary>The cached record and the in-flight work that a shard owner tracks for one key under its current ballot.</summary>
+/// <param name="key">The key that this state belongs to.</param>
+/// <param name="cache">The cache that accounts for the size of the key's record.</param>
 internal sealed class KeyState(Key key, KeyCache cache)
 {
     public Key Key { get; } = key;
 
-    /// <summary>The newest record, in flight or not; null while it has not been looked up.</summary>
+    /// <summary>
+    /// Gets or sets the latest record, which may still be in flight. Null until the record has been read or written under the
+    /// current ballot.
+    /// </summary>
     public Record? Latest
     {
         get;
@@ -18,41 +21,54 @@ internal sealed class KeyState(Key key, KeyCache cache)
         }
     }
 
-    /// <summary>Since when this owner knows of the value, by <see cref="ProposerContext.NowMs"/>.</summary>
+    /// <summary>
+    /// Gets or sets the time from which the owner measures the value's lease, on the <see cref="ProposerContext.NowMs"/> clock.
+    /// </summary>
     public long KnownSinceMs { get; set; }
 
-    /// <summary>This version, and every earlier one of this ballot, is decided.</summary>
+    /// <summary>
+    /// Gets or sets the latest chosen version of the key. All earlier versions of the current ballot are decided too.
+    /// </summary>
     public EntryVersion ChosenUpTo { get; set; }
 
-    // A hundred thousand keys are remembered, and few have anything under way: it is there only while something is in it.
+    // Allocated lazily, because the cache can hold 100,000 keys and few of them have waiting requests.
     private List<Job>? _waiting;
 
     public RecordRound? Lookup { get; set; }
 
-    /// <summary>Requests that wait for the Lookup, in arrival order.</summary>
+    /// <summary>Gets the requests that are waiting for the Prepare call, in arrival order.</summary>
     public List<Job> Waiting => _waiting ??= [];
 
-    /// <summary>Accepts that are not yet decided, in version order.</summary>
+    /// <summary>The Accept calls that are not yet decided, in version order.</summary>
     public SmallList<AcceptRound> InFlight;
 
-    /// <summary>The newest Accept of this ballot, until every member has answered and nothing is left to do for it.</summary>
+    /// <summary>
+    /// Gets or sets the latest Accept call under the current ballot. It is cleared when the call needs no further responses and
+    /// no purge is pending.
+    /// </summary>
     public AcceptRound? LastAccept { get; set; }
 
-    /// <summary>Answers that wait for a Confirm, or for their version to be chosen.</summary>
+    /// <summary>The replies that are waiting for a Confirm call or for their version to be chosen.</summary>
     public SmallList<PendingAnswer> Answers;
 
-    /// <summary>To be written again when it is known, for a replica that may not take it otherwise.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the record must be rewritten once it has been read, because a replica cannot store
+    /// it under its old version.
+    /// </summary>
     public bool Refresh { get; set; }
 
-    /// <summary>To be looked at when it is known: a replica says that its value has expired.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the expiration must be checked once the record has been read, because a replica
+    /// reported the value as expired.
+    /// </summary>
     public bool IsReported { get; set; }
 
-    /// <summary>Requests since the cache last looked at it; 2 is two or more.</summary>
+    /// <summary>Gets or sets the number of accesses since the last eviction pass, capped at 2.</summary>
     public int Uses { get; set; }
 
     /// <summary>
-    /// It may leave the cache: no write and no Lookup of it is under way (section 5), nor a delete that every member is to take:
-    /// only who knows the newest record may drop it.
+    /// Gets a value indicating whether the key can be evicted from the cache. No call or reply may be pending, and no tombstone
+    /// may be awaiting its purge, because only an owner that knows the latest record can purge it.
     /// </summary>
     public bool IsIdle =>
         Lookup is null
@@ -61,7 +77,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         && Answers.Count == 0
         && LastAccept is not { Record.IsTombstone: true };
 
-    /// <summary>The Lookup is over: the requests that waited for it.</summary>
+    /// <summary>Removes and returns the requests that were waiting for the Prepare call.</summary>
     public List<Job> TakeWaiting()
     {
         var waiting = Waiting;
@@ -69,7 +85,7 @@ internal sealed class KeyState(Key key, KeyCache cache)
         return waiting;
     }
 
-    /// <summary>The Accept of a request that is not yet decided; null for none.</summary>
+    /// <summary>Returns the undecided Accept call of the given request, or null if there is none.</summary>
     public AcceptRound? InFlightOf(RequestId request)
     {
         for (var i = 0; i < InFlight.Count; i++)
@@ -80,7 +96,10 @@ internal sealed class KeyState(Key key, KeyCache cache)
         return null;
     }
 
-    /// <summary>An Accept is over: lets go of it and of its request.</summary>
+    /// <summary>
+    /// Releases the reference to a finished Accept call and its request, unless the call's tombstone is still waiting to be
+    /// purged.
+    /// </summary>
     public void Forget(AcceptRound round)
     {
         if (LastAccept == round && !round.AwaitsDrop)

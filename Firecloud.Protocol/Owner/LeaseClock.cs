@@ -1,20 +1,21 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// By when a coordinator had given each of its versions: what has left the cache and is found again is counted from there, so
-/// that a lease ends though nobody remembered it (protocol.md section 11).
+/// Records approximately when a coordinator assigned each version. When a leased record is evicted from the cache and read again,
+/// the owner measures the lease from that time, so that the lease still expires.
 /// </summary>
 internal sealed class LeaseClock
 {
     private const int MostMarks = 64;
     private const int EveryMs = 1000;
 
-    // All sequences up to one were given by its time. The older, the further apart: then a lease lasts so much longer.
+    // Each checkpoint states that all sequence numbers up to Sequence were assigned by the time Ms. Older checkpoints are thinned
+    // out, which can only lengthen a lease.
     private readonly List<(ulong Sequence, long Ms)> _marks = [];
 
-    /// <summary>Time passes.</summary>
-    /// <param name="sequence">The last that was given.</param>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
+    /// <summary>Adds a checkpoint if new versions have been assigned and the previous checkpoint is old enough.</summary>
+    /// <param name="sequence">The latest sequence number that the coordinator has assigned.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void Note(ulong sequence, long nowMs)
     {
         if (_marks is [.., var last] && (last.Sequence == sequence || nowMs - last.Ms < EveryMs))
@@ -26,7 +27,7 @@ internal sealed class LeaseClock
             _marks.RemoveAt(i);
     }
 
-    /// <summary>A time at which a version was there, and not long after it was given.</summary>
+    /// <summary>Returns a close upper bound on the time at which the given sequence number was assigned.</summary>
     public long After(ulong sequence, long nowMs)
     {
         foreach (var mark in _marks)

@@ -1,34 +1,43 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// The fewest members that make a quorum with the own replica, among those that answer soon. It steers only: who is late is not
-/// waited for.
+/// Selects a minimal quorum from the local replica and the members that respond fastest. Safety does not depend on the selection,
+/// and the other members are queried if a response is late.
 /// </summary>
-/// <param name="votes">Of the members.</param>
-/// <param name="self">The own number: the own replica costs no message.</param>
+/// <param name="votes">The votes of the members.</param>
+/// <param name="self">The index of the local member, which is preferred because it needs no network message.</param>
 internal sealed class NearestQuorum(Votes votes, int self)
 {
-    /// <summary>A member may take so much longer than the fastest quorum, in milliseconds, and be asked all the same.</summary>
+    /// <summary>
+    /// The tolerance, in milliseconds, that is added to twice the fastest quorum's latency. Members within the resulting limit
+    /// are eligible.
+    /// </summary>
     private const float MostLaterMs = 2;
 
-    /// <summary>Each so manieth time everybody is asked: who was slow may be fast again.</summary>
+    /// <summary>
+    /// The number of selections after which all members are queried once, to detect slow members that have become fast again.
+    /// </summary>
     private const int LooksEvery = 64;
 
-    // By member, smoothed as TCP does its round trips: RFC 6298.
+    // The latency estimates per member, smoothed like TCP round-trip times (RFC 6298).
     private readonly float[] _answerMs = new float[votes.Members];
     private readonly float[] _deviationMs = new float[votes.Members];
     private int _turn;
 
-    /// <summary>A member has answered a question, or has not yet.</summary>
-    /// <param name="member">Which.</param>
-    /// <param name="tookMs">For how long it was waited for.</param>
+    /// <summary>Adds a latency sample for a member.</summary>
+    /// <param name="member">The member index.</param>
+    /// <param name="tookMs">
+    /// The measured response time in milliseconds, or an estimate if the member has not responded yet.
+    /// </param>
     public void Note(int member, long tookMs)
     {
         _deviationMs[member] += (Math.Abs(tookMs - _answerMs[member]) - _deviationMs[member]) / 4;
         _answerMs[member] += (tookMs - _answerMs[member]) / 8;
     }
 
-    /// <summary>Milliseconds after which an answer of one of these members is later than usual.</summary>
+    /// <summary>
+    /// Returns the time in milliseconds after which a response from any of the given members is unusually late.
+    /// </summary>
     public float UsualMs(uint members)
     {
         var longest = 0f;
@@ -40,9 +49,11 @@ internal sealed class NearestQuorum(Votes votes, int self)
         return longest;
     }
 
-    /// <summary>Chooses whom to ask next.</summary>
-    /// <param name="responsive">Who answers at all. Bit i is member i.</param>
-    /// <returns>A quorum; all members now and then, and where there is none.</returns>
+    /// <summary>Selects the members that receive the next batch of requests.</summary>
+    /// <param name="responsive">
+    /// The members that are reachable and not suspected, as a bit mask in which bit i represents member i.
+    /// </param>
+    /// <returns>The bit mask of a quorum. All members are returned periodically, and whenever no quorum is responsive.</returns>
     public uint Next(uint responsive)
     {
         var turn = ++_turn & int.MaxValue;
@@ -53,7 +64,7 @@ internal sealed class NearestQuorum(Votes votes, int self)
         while (!votes.IsQuorum(chosen))
         {
             var best = -1;
-            // Of equals each has its turn.
+            // Rotate the starting index to spread the load among equally suitable members.
             for (var k = 0; k < votes.Members; k++)
             {
                 var i = (turn + k) % votes.Members;
@@ -68,7 +79,7 @@ internal sealed class NearestQuorum(Votes votes, int self)
         return chosen;
     }
 
-    // When the last of the fastest quorum answers.
+    // Returns the latency of the slowest member of the fastest quorum, or 0 if no quorum is responsive.
     private float FastestMs(uint responsive)
     {
         var (chosen, slowestMs) = (responsive & 1u << self, 0f);

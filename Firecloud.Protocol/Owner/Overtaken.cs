@@ -1,16 +1,16 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Requests of which a later attempt came to an owner under the very ballot that attempt 1 named, by another path, so that
-/// attempt 1 may come after it (protocol.md section 6, rule 2).
+/// Tracks requests whose retry reached the shard owner by another route, under the same ballot as the first attempt. If the
+/// delayed first attempt arrives afterwards, the owner treats it as a retry (see the retry ballot rule in docs/protocol.md).
 /// </summary>
 /// <remarks>
-/// A higher ballot would keep attempt 1 out as well. But then every owner that takes longer than a gateway's patience would be
-/// deposed by those who wait for it, with all that it has under way; and so would the next one.
+/// Taking a higher ballot would also block the first attempt. However, retries would then depose every owner that is slower than
+/// the gateway timeout, which would abort all of its in-flight writes.
 /// </remarks>
 internal sealed class Overtaken
 {
-    /// <summary>More take a higher ballot after all, and these are forgotten with the one held.</summary>
+    /// <summary>The maximum number of tracked requests. A further retry forces a higher ballot, which clears the set.</summary>
     public const int Most = 1024;
 
     private readonly HashSet<RequestId> _requests = [];
@@ -19,16 +19,16 @@ internal sealed class Overtaken
 
     public void Clear() => _requests.Clear();
 
-    /// <summary>Notes a later attempt, where that spares a ballot.</summary>
-    /// <param name="request">The attempt.</param>
-    /// <param name="held">The ballot held, or none.</param>
-    /// <returns>The attempt, with what it still asks of the ballot.</returns>
+    /// <summary>Tracks a retry if doing so avoids the need for a higher ballot.</summary>
+    /// <param name="request">The attempt that has arrived.</param>
+    /// <param name="held">The owner's current ballot, or none.</param>
+    /// <returns>The request, with the requirement for a strictly higher ballot removed if it is no longer needed.</returns>
     public Request Note(Request request, Ballot held)
     {
         var needsHigher = request.Attempt > 1 && (request.Mode & RequestMode.Strictly) != 0 && request.Named == held;
         if (!needsHigher || held.IsNone)
             return request;
-        if (!request.Operation.IsGet && !_requests.Contains(request.Id)) // a get may come as often as it likes
+        if (!request.Operation.IsGet && !_requests.Contains(request.Id)) // Gets are idempotent and need no tracking.
         {
             if (_requests.Count >= Most)
                 return request;

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol;
 
-/// <summary>What an owner answers (protocol.md sections 5 and 6).</summary>
+/// <summary>Builds the replies that a shard owner sends to gateways.</summary>
 internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
 {
     public Reply NotRun(Request request, ReplyStatus status) =>
@@ -17,10 +17,13 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
 
     public Reply Read(Request request, Record record) => Seen(request, record, Outcome.Applied);
 
-    /// <summary>A "no" tells what is there: the next try of a compare-and-set begins with it.</summary>
+    /// <summary>
+    /// Creates the reply for a failed condition. The reply includes the current value, so that the client can retry a
+    /// compare-and-set without another read.
+    /// </summary>
     public Reply Refusal(Request request, Record record, in Decision decision) => Seen(request, record, decision.Outcome);
 
-    /// <summary>A write of this ballot was chosen.</summary>
+    /// <summary>Creates the reply for a write that was chosen under the current ballot.</summary>
     public Reply Written(Request request, AcceptRound round)
     {
         var (record, decision) = (round.Record, round.Decision);
@@ -39,11 +42,12 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
     }
 
     /// <summary>
-    /// A record remembers the request (rule 3). What it came to is known; the value only while nothing has followed.
+    /// Creates the reply for a retry that was found in the record's deduplication list. The outcome is always known, but the
+    /// value is known only if the record has not changed since.
     /// </summary>
     public Reply Remembered(Request request, Record record, Writer writer)
     {
-        // An expiry that followed changed the record, too, though no request did.
+        // An expiration can also have changed the record, although it adds no deduplication entry.
         var last = record.Writers[^1].Id == writer.Id && context.Rules.IsAsLeftBy(record, writer);
         var said = writer.Outcome != Outcome.Applied;
         var now = said || ReturnsNew(request);
@@ -52,7 +56,8 @@ internal sealed class OwnerReplies(ProposerContext context, ShardOwner owner)
             record.Version,
             writer.Outcome,
             kept: true,
-            // A "no" speaks of what was there when it was decided; once something else is there, that has no name any more.
+            // A failed condition returns the version that it was evaluated against, which is no longer known once the record has
+            // changed.
             visible: said ? (last ? record.Visible : EntryVersion.None)
                 : request.Operation.Removes ? EntryVersion.None
                 : writer.Version,

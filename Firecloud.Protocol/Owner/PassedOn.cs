@@ -1,12 +1,17 @@
 namespace Firecloud.Protocol;
 
-/// <summary>A request whose gateway may not reach the shard's holder.</summary>
-/// <param name="Gateway">Whom to answer.</param>
-/// <param name="Request">What to pass on.</param>
+/// <summary>A request that may need forwarding, because its gateway may be unable to reach the shard owner.</summary>
+/// <param name="Gateway">The gateway that receives the reply.</param>
+/// <param name="Request">The request to forward.</param>
 internal sealed record Passable(GatewayPeer Gateway, Request Request);
 
-/// <summary>Requests that this node passed on to a shard's holder, so that the holder's reply finds its way back.</summary>
-/// <param name="limit">Most that are remembered; the oldest beyond it are forgotten, and their gateways try again.</param>
+/// <summary>
+/// Tracks the requests that this node has forwarded to shard owners, so that replies can be relayed to the original gateways.
+/// </summary>
+/// <param name="limit">
+/// The maximum number of tracked requests. Beyond the limit, the oldest entries are evicted and their gateways retry after a
+/// timeout.
+/// </param>
 internal sealed class PassedOn(int limit)
 {
     private readonly Dictionary<(RequestId Id, int Attempt), (Passable Passable, int Holder)> _requests = [];
@@ -15,7 +20,7 @@ internal sealed class PassedOn(int limit)
     public void Add(Passable passable, int holder)
     {
         var attempt = (passable.Request.Id, passable.Request.Attempt);
-        // It may hold a large value, which nobody needs here
+        // Discard the operation, because it may contain a large value that is not needed to relay the reply.
         passable = passable with { Request = passable.Request with { Operation = Operation.Get } };
         if (_requests.TryAdd(attempt, (passable, holder)))
             _oldest.Enqueue(attempt);
@@ -32,8 +37,11 @@ internal sealed class PassedOn(int limit)
         return taken;
     }
 
-    /// <summary>Takes those whose holder is out of reach: it may have run them, and its reply would not come.</summary>
-    /// <param name="reachable">The members that can be reached.</param>
+    /// <summary>
+    /// Removes and returns the requests whose owner is unreachable. The owner may have executed them, but its replies will not
+    /// arrive.
+    /// </summary>
+    /// <param name="reachable">The bit mask of the reachable members.</param>
     public IReadOnlyList<Passable> TakeLost(uint reachable)
     {
         var lost = _requests.Values.Where(r => (reachable >> r.Holder & 1) == 0).Select(r => r.Passable).ToArray();

@@ -1,18 +1,18 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// The answers of one shard that write nothing. Each waits until a Confirm that was sent after its request has succeeded, and
-/// until what it tells is chosen (protocol.md section 5).
+/// Defers a shard's replies to requests that write nothing. Each reply waits until the version that it returns is chosen, and
+/// until a Confirm call that was sent after the request arrived has succeeded.
 /// </summary>
 internal sealed class PendingAnswers(ProposerContext context, ShardOwner owner)
 {
     private ConfirmRound? _unsent;
 
-    /// <summary>Tells an answer as soon as it may be told.</summary>
-    /// <param name="state">The key's; its newest record is what the answer tells.</param>
-    /// <param name="job">The request.</param>
-    /// <param name="reply">The answer.</param>
-    /// <param name="confirmed">Something sent after the request has shown already that the ballot holds.</param>
+    /// <summary>Queues a reply and sends it as soon as it is safe to do so.</summary>
+    /// <param name="state">The state of the key, whose latest record the reply is based on.</param>
+    /// <param name="job">The request that the reply belongs to.</param>
+    /// <param name="reply">The reply to send.</param>
+    /// <param name="confirmed">True if a call that was sent after the request arrived has already confirmed the ballot.</param>
     public void Add(KeyState state, Job job, Reply reply, bool confirmed)
     {
         confirmed |= !context.Rules.NeedsConfirm;
@@ -27,7 +27,10 @@ internal sealed class PendingAnswers(ProposerContext context, ShardOwner owner)
         _unsent.Answers.Add(answer);
     }
 
-    /// <summary>The Confirm that is about to be sent takes no more answers: a later get needs a later Confirm.</summary>
+    /// <summary>
+    /// Returns the Confirm call that is about to be sent and closes it to further replies. A get that arrives later needs a new
+    /// Confirm call.
+    /// </summary>
     public ConfirmRound? SealConfirm()
     {
         var round = _unsent;
@@ -45,7 +48,7 @@ internal sealed class PendingAnswers(ProposerContext context, ShardOwner owner)
             Tell(round.Answers[i].State);
     }
 
-    /// <summary>Something of a key was confirmed or chosen: tells what waited for that.</summary>
+    /// <summary>Sends those deferred replies of a key that are now both confirmed and chosen.</summary>
     public void Tell(KeyState state)
     {
         var kept = 0;
@@ -61,12 +64,13 @@ internal sealed class PendingAnswers(ProposerContext context, ShardOwner owner)
         state.Answers.Truncate(kept);
     }
 
-    /// <summary>The ballot is lost.</summary>
+    /// <summary>Discards the unsent Confirm call after the ballot has been lost.</summary>
     public void Clear() => _unsent = null;
 }
 
 /// <summary>
-/// An answer that writes nothing: its version must be chosen, and a Confirm sent after the request must succeed.
+/// A reply to a request that writes nothing. The reply is deferred until its version is chosen and the owner's ballot has been
+/// confirmed.
 /// </summary>
 internal sealed class PendingAnswer(Job job, KeyState state, Record record, Reply reply)
 {

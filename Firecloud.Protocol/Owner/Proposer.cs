@@ -1,13 +1,18 @@
-// Proposer.cs - one coordinator's side of protocol.md sections 4 and 5: who runs a request, what answers decide, reads of others.
-// ShardOwner has the rules of one shard, RoundTable the questions under way; ProposerContext is what they share.
+// The proposer routes each request to a shard owner or to a quorum read, and processes replica responses (see "Reads and writes"
+// in docs/protocol.md). ShardOwner contains the per-shard logic, QuorumCallTable tracks the in-flight calls, and ProposerContext
+// holds their shared state.
 //
-// INPUTS   Submit, OnAnswer, OnTick, SetReachable. Answers may come late, twice or never; the codec has checked ranges.
-// OUTPUTS  Outbox: items for all replicas, items for one, replies. The driver sends them after a batch of inputs (Flush), so that
-//          whatever arrived together goes out together. NOT HERE sockets, clocks, randomness, Akka. Coordinator/CoordinatorActor
-//          drives it; tests and the simulator do too.
+// Responses may arrive late, twice or never, and the decoder has already checked their ranges. Outgoing messages accumulate in
+// the outbox until the hosting actor flushes them after a batch of inputs.
+//
+// The proposer uses no sockets, clocks, randomness or Akka, so CoordinatorActor, the tests and the simulator all run the same
+// code.
 namespace Firecloud.Protocol;
 
-/// <summary>Runs requests as a coordinator: as owner of the shards it holds, and as reader of the others.</summary>
+/// <summary>
+/// Executes requests on a coordinator. The proposer acts as the owner of the shards for which it holds a ballot, and serves gets
+/// for other shards with quorum reads.
+/// </summary>
 internal sealed class Proposer
 {
     private readonly ShardOwner?[] _shards;
@@ -44,10 +49,13 @@ internal sealed class Proposer
     private Reach Reach => Context.Reach;
 
     /// <summary>
-    /// The transport's view changed. Without a quorum no shard is held, and whatever has written nothing is refused at once.
+    /// Updates the sets of reachable and suspected members. If no quorum remains, the proposer gives up all shards and
+    /// immediately refuses the requests that have not written anything.
     /// </summary>
-    /// <param name="members">Bit i is member i.</param>
-    /// <param name="suspected">See <see cref="Coordinator.SetReachable"/>.</param>
+    /// <param name="members">The reachable members, as a bit mask in which bit i represents member i.</param>
+    /// <param name="suspected">
+    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
+    /// </param>
     public void SetReachable(uint members, uint suspected = 0)
     {
         var back = Reach.Set(members, suspected);
@@ -59,13 +67,14 @@ internal sealed class Proposer
         if (back == 0)
             return;
         Rounds.Resend(back, sentUntilMs: long.MaxValue);
-        // Floors of who was away are old: the sooner they hear, the less they must call unknown (section 6, rule 5).
+        // Announce all owned shards, because a reconnected member has outdated floors, which make its retries more likely to end
+        // as unknown.
         foreach (var owner in _shards)
             if (owner is { Holds: true })
                 Outbox.Announce(owner);
     }
 
-    /// <summary>Takes a request from a gateway.</summary>
+    /// <summary>Starts executing a request from a gateway, or rejects it if the node is overloaded or has no quorum.</summary>
     public void Submit(Request request, object origin)
     {
         var shard = request.Key.Shard(Configuration.Shards);
@@ -81,11 +90,11 @@ internal sealed class Proposer
             owner.Submit(request, origin);
     }
 
-    /// <summary>Answers a request that this node does not take at present.</summary>
+    /// <summary>Rejects a request with the status <see cref="ReplyStatus.NotReady"/>.</summary>
     public void Refuse(Request request, object origin) =>
         Outbox.Reply(origin, NotRun(request, request.Key.Shard(Configuration.Shards), ReplyStatus.NotReady));
 
-    /// <summary>Ends the ownership of every shard; the next request of each takes a higher ballot.</summary>
+    /// <summary>Gives up the ownership of every shard. The next request for a shard then requires a higher ballot.</summary>
     public void GiveUpAll()
     {
         foreach (var owner in _shards)
@@ -93,28 +102,28 @@ internal sealed class Proposer
     }
 
     /// <summary>
-    /// Ends everything of this epoch, and begins the next: ballots, rounds and what is known of keys do not outlive it
-    /// (section 9).
+    /// Ends the current epoch and creates the proposer for the next one. Ballots, in-flight calls and cached keys are discarded.
     /// </summary>
-    /// <param name="configuration">Of the next epoch.</param>
-    /// <returns>What takes this one's place. It has what this one had still to answer.</returns>
+    /// <param name="configuration">The configuration of the new epoch.</param>
+    /// <returns>The new proposer, which inherits the unsent replies of this proposer.</returns>
     public Proposer Next(Configuration configuration)
     {
         GiveUpAll();
         foreach (var read in Rounds.Reads)
-            End(read, ReplyStatus.OtherBallot); // the same attempt comes again at once
+            End(read, ReplyStatus.OtherBallot); // This status makes the gateway resend the same attempt immediately.
         var next = new Proposer(new ProposerContext(configuration, Context.Self, Context.Boot, Context.Limits, Rules, Context));
         next.Outbox.Replies.AddRange(Outbox.Replies);
         for (var shard = 0; shard < _shards.Length; shard++)
         {
-            // Who owned it left requests undecided: their traces must not be wiped (section 6, rule 3).
+            // Carry over the last ballot so that blind writes are delayed. The previous owner may have left requests undecided,
+            // and their deduplication entries must survive until the retries arrive.
             if (_shards[shard] is { HighestSeen.IsNone: false } owner)
                 next.Saw(shard, owner.HighestSeen);
         }
         return next;
     }
 
-    /// <summary>Handles a replica's answer.</summary>
+    /// <summary>Handles a replica's response to a batch of operations.</summary>
     public void OnAnswer(ReplicaAnswer answer)
     {
         if (answer.Boot != Context.Boot || !Rules.SameEpoch(answer.Epoch, Configuration.Epoch))
@@ -126,7 +135,7 @@ internal sealed class Proposer
             OnAnswer(from, lives, item);
     }
 
-    /// <summary>Closes the batch: after this, the outbox holds all that is to be sent.</summary>
+    /// <summary>Completes a batch of inputs. Afterwards, the outbox contains all messages that need to be sent.</summary>
     public void Flush()
     {
         Rounds.Flush();
@@ -134,7 +143,10 @@ internal sealed class Proposer
         Context.Cache.Evict();
     }
 
-    /// <summary>Time passes, in milliseconds: asks again where an answer is overdue.</summary>
+    /// <summary>
+    /// Advances the clock, retransmits requests whose responses are overdue, and redirects inconclusive quorum reads to the shard
+    /// owner.
+    /// </summary>
     public void OnTick(long nowMs)
     {
         Rounds.NowMs = nowMs;
@@ -153,10 +165,14 @@ internal sealed class Proposer
     }
 
     /// <summary>
-    /// A replica asks that the newest record of a key be written again: it may not take it otherwise (section 8).
+    /// Handles a replica's request to rewrite a key's latest record under a new version, so that the replica can store or purge
+    /// it.
     /// </summary>
-    /// <param name="key">The key.</param>
-    /// <param name="isTombstone">It is held as deleted: pointless unless every member can accept and drop it.</param>
+    /// <param name="key">The key to rewrite.</param>
+    /// <param name="isTombstone">
+    /// True if the record is a tombstone. The request is then ignored unless all members are reachable, because a purge requires
+    /// every member.
+    /// </param>
     public void Refresh(Key key, bool isTombstone)
     {
         var pointless = isTombstone && !Reach.IsEverybody;
@@ -164,27 +180,32 @@ internal sealed class Proposer
             owner.Refresh(key);
     }
 
-    /// <summary>A replica holds a value that has expired by its own clock, and nobody has asked for it since.</summary>
+    /// <summary>Handles a replica's report that a value has expired according to the replica's clock.</summary>
     public void Expire(Key key)
     {
         if (IsMine(key, out var owner))
             owner.Expire(key);
     }
 
-    /// <summary>Word of a ballot: another owner's announcement, or what the own replica has promised.</summary>
+    /// <summary>Records a ballot that another owner has announced or that the local replica has promised.</summary>
     public void Saw(int shard, Ballot ballot) => Owner(shard).Saw(ballot);
 
-    /// <summary>A get that this node answers without a ballot.</summary>
+    /// <summary>
+    /// Returns true if the request is a get that this node can serve with a quorum read, without owning the shard.
+    /// </summary>
     public static bool MayRead(Request request, ShardOwner owner) =>
         request.Operation.IsGet && !owner.AnswersGets && (request.Mode & (RequestMode.AsOwner | RequestMode.MustOwn)) == 0;
 
-    /// <summary>This node's owner of a shard, whether it holds it or not.</summary>
+    /// <summary>
+    /// Returns this node's state for a shard, creating it if necessary. The node does not necessarily own the shard.
+    /// </summary>
     public ShardOwner Owner(int shard) => _shards[shard] ??= new ShardOwner(Context, shard);
 
     /// <summary>Returns true if this node currently holds a ballot for the shard.</summary>
     public bool Owns(int shard) => _shards[shard] is { Holds: true };
 
-    // What a replica asks for is done where the shard is, if there is room for it.
+    // Returns true if this node should handle a replica's maintenance request for the key. The node must be the current or
+    // preferred owner, and must have a quorum and spare capacity.
     private bool IsMine(Key key, out ShardOwner owner)
     {
         owner = Owner(key.Shard(Configuration.Shards));
@@ -193,7 +214,8 @@ internal sealed class Proposer
 
     private void OnAnswer(int from, Lives lives, in ReplicaAnswerItem item)
     {
-        // What was refused, or given up meanwhile, has arrived all the same: nothing waits for more answers.
+        // A rejection, or a response to an abandoned call, also acknowledges the batch, so that the batch window does not wait
+        // for further responses.
         var isKnown = Rounds.TryGetValue(item.Round, out var round);
         if (!isKnown || item.Verdict is ReplicaVerdict.Refused or ReplicaVerdict.TooOld)
             Rounds.HasArrived(item.Round);
@@ -215,7 +237,7 @@ internal sealed class Proposer
                 round.Tally.Add(from, lives);
                 break;
             default:
-                return; // an answer of the wrong kind counts for nothing
+                return; // Ignore a response whose status does not match the kind of call.
         }
         if (!round.Done && round.Tally.IsQuorum(Configuration.Votes, Rules))
         {
@@ -229,7 +251,7 @@ internal sealed class Proposer
         Rounds.Retire(round);
     }
 
-    // What came together was asked together: one of them tells how long it took.
+    // Takes one latency sample per response message, because all of its items were requested together.
     private void NoteTime(int from, ReplicaAnswer answer)
     {
         foreach (var item in answer.Items)
@@ -261,7 +283,7 @@ internal sealed class Proposer
         }
     }
 
-    // The answers that hold the newest version must amount to a quorum themselves: then it is chosen (section 5).
+    // Evaluates a quorum read. The latest version is known to be chosen only if the members that have accepted it form a quorum.
     private void OnRead(RecordRound round)
     {
         var stored = round.Newest(Configuration.Votes, Rules);
@@ -271,7 +293,7 @@ internal sealed class Proposer
             owner.Saw(newest.Version.Ballot);
         if (isKnown && Rules.ReadDecides(round, Configuration.Votes, newest.Version))
         {
-            // What may have expired is for the owner to judge (section 11).
+            // Redirect the get if the value may have expired, because only the shard owner decides expirations.
             if (Rules.ReadTells(newest, Context.WallMs) is not { } told)
             {
                 HandToOwner(round);
@@ -287,7 +309,8 @@ internal sealed class Proposer
         }
         else
         {
-            var telling = isKnown ? ~0u : 1u << Context.Self; // only the own replica tells large values
+            // Only the local replica returns large values, so no other response can supply an omitted value.
+            var telling = isKnown ? ~0u : 1u << Context.Self;
             if (isKnown)
                 Rounds.Questions.AskOthers(round);
             if ((Reach.Responsive & ~round.Tally.Answered & telling) == 0)
@@ -304,7 +327,8 @@ internal sealed class Proposer
         Outbox.Reply(read.Reader.Origin, NotRun(read.Reader.Request, read.Shard, status));
     }
 
-    // A later attempt may have run already: it is let through where there is no room, to know.
+    // Returns the reason to reject a request, or null to admit it. Retries are admitted even when disks are full, because an
+    // earlier attempt may have been applied and the client needs that result.
     private ReplyStatus? WhyNot(Request request) =>
         !Reach.HasQuorum ? ReplyStatus.NoQuorum
         : Rounds.IsFull ? ReplyStatus.Busy

@@ -1,7 +1,7 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// What the owners of one coordinator's shards share: who it is, its clocks, its questions, and what it has to send.
+/// The state that all shard owners of one coordinator share, including its identity, clocks, in-flight calls and outbox.
 /// </summary>
 internal sealed class ProposerContext
 {
@@ -25,7 +25,7 @@ internal sealed class ProposerContext
 
     public Configuration Configuration { get; }
 
-    /// <summary>The node's number.</summary>
+    /// <summary>Gets the index of the local member.</summary>
     public int Self { get; }
 
     public ulong Boot { get; }
@@ -40,25 +40,29 @@ internal sealed class ProposerContext
 
     public ProposerOutbox Outbox { get; }
 
-    /// <summary>What the owners remember.</summary>
+    /// <summary>Gets the record cache that all shards share.</summary>
     public KeyCache Cache { get; }
 
     /// <inheritdoc cref="RoundTable.NowMs"/>
     public long NowMs => Rounds.NowMs;
 
     /// <summary>
-    /// The driver's wall clock, in milliseconds since 1970, for expiries only; 0 while it has none: then nothing expires.
+    /// Gets or sets the wall-clock time in Unix milliseconds, which is used only for expirations. While the time is 0, no value
+    /// expires by the wall clock.
     /// </summary>
     public long WallMs { get; set; }
 
     public LeaseClock Leases { get; }
 
     /// <summary>
-    /// The highest that any version of this coordinator has: it tells versions given before a moment from later ones.
+    /// Gets the highest sequence number that this coordinator has assigned in any shard. The number distinguishes versions
+    /// assigned before a given moment from later ones.
     /// </summary>
     public ulong LastSequence { get; private set; }
 
-    /// <summary>Above every version that this coordinator has given in any shard.</summary>
-    /// <param name="ballot">The shard's.</param>
+    /// <summary>
+    /// Assigns a new version whose sequence number is higher than any that this coordinator has assigned in any shard.
+    /// </summary>
+    /// <param name="ballot">The current ballot of the shard.</param>
     public EntryVersion NextVersion(Ballot ballot) => new(ballot, ++LastSequence);
 }

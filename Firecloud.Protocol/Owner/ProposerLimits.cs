@@ -1,13 +1,22 @@
 namespace Firecloud.Protocol;
 
-/// <summary>Bounds of one coordinator.</summary>
-/// <param name="MaxRounds">Questions under way at one time; above it requests are refused as busy.</param>
-/// <param name="MaxCachedKeys">Keys whose newest record an owner remembers.</param>
-/// <param name="MaxLingering">Decided Accepts that are still resent to members that have not answered.</param>
-/// <param name="ResendAfterMs">Silence of a member that can be reached, after which it is asked again.</param>
-/// <param name="ReadPatienceMs">Wait for the remaining answers to a Read before the get goes to the owner.</param>
-/// <param name="BlindAfterMs">A shard taken over from another owner is written blindly only after this time.</param>
-/// <param name="DropAfterMs">A tombstone that every member has accepted is dropped after this time.</param>
+/// <summary>The capacity limits and timeouts of a coordinator's proposer.</summary>
+/// <param name="MaxRounds">The maximum number of in-flight quorum calls. Further requests are refused as busy.</param>
+/// <param name="MaxCachedKeys">The maximum number of keys whose latest record is cached.</param>
+/// <param name="MaxLingering">
+/// The maximum number of chosen Accept calls that are kept for retransmission to members that have not responded.
+/// </param>
+/// <param name="ResendAfterMs">
+/// The time after which a request is retransmitted to a reachable member that has not responded, in milliseconds.
+/// </param>
+/// <param name="ReadPatienceMs">
+/// The time that an inconclusive quorum read waits for further responses before the get is redirected to the shard owner, in
+/// milliseconds.
+/// </param>
+/// <param name="BlindAfterMs">
+/// The time after a takeover from another owner during which blind writes are disabled, in milliseconds.
+/// </param>
+/// <param name="DropAfterMs">The delay before a tombstone that every member has accepted is purged, in milliseconds.</param>
 public sealed record ProposerLimits(
     int MaxRounds,
     int MaxCachedKeys,
@@ -18,25 +27,31 @@ public sealed record ProposerLimits(
     int DropAfterMs
 )
 {
-    /// <summary>The longest value that an update may leave, in bytes.</summary>
+    /// <summary>Gets the maximum length of the value that an update may produce, in bytes.</summary>
     public int MaxValue { get; init; } = int.MaxValue;
 
     /// <summary>
-    /// Bytes of records and requests that it holds, about. Half of it for what is under way, above which requests are refused
-    /// as busy; a quarter for keys that are remembered, a quarter for decided Accepts that linger or wait to be dropped.
+    /// Gets the approximate memory budget for records and requests, in bytes. Half is for in-flight calls, and requests beyond
+    /// that are refused as busy. A quarter is for the key cache, and a quarter for chosen Accept calls that await retransmission
+    /// or purging.
     /// </summary>
     public long Memory { get; init; } = long.MaxValue;
 
     /// <summary>
-    /// What only asks goes to a quorum; the others are asked after so many milliseconds at least. 0 asks everybody at once.
+    /// Gets the minimum time that a Prepare, Read or Confirm call waits for its initial quorum before it is sent to the other
+    /// members, in milliseconds. If 0, calls go to all members immediately.
     /// </summary>
     public int HedgeAfterMs { get; init; }
 
-    /// <summary>Gets of a shard, answered by Reads, after which its last owner takes it back. 0 is never.</summary>
+    /// <summary>
+    /// Gets the number of consecutive quorum reads after which a shard's last owner reclaims the shard. If 0, reads never cause a
+    /// shard to be reclaimed.
+    /// </summary>
     public int ReclaimAfterGets { get; init; }
 
     /// <summary>
-    /// Batches of writes, and as many of questions, of which nothing is decided; what comes on top waits, and goes together.
+    /// Gets the maximum number of unacknowledged batches, which applies separately to writes and to reads. Further operations are
+    /// queued and later sent as one batch.
     /// </summary>
     public int MaxBatches { get; init; } = int.MaxValue;
 }

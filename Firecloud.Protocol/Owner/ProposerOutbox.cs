@@ -1,14 +1,16 @@
 namespace Firecloud.Protocol;
 
-/// <summary>What a coordinator has to send, filled by the proposer and emptied by the driver.</summary>
+/// <summary>
+/// The outgoing messages of a coordinator. The proposer adds messages, and the hosting actor removes and sends them.
+/// </summary>
 internal sealed class ProposerOutbox(int members, int mostBatches)
 {
     private readonly HashSet<ShardOwner> _toAnnounce = [];
 
-    /// <summary>Of what goes to all. Questions have their own: <see cref="Questions"/>.</summary>
+    /// <summary>Gets the batch window for writes. Reads use the separate window in <see cref="Questions"/>.</summary>
     public BatchWindow Window { get; } = new(mostBatches);
 
-    /// <summary>What is to be written, and dropped.</summary>
+    /// <summary>Gets the queued Accept and Purge operations, which are sent to all replicas.</summary>
     public List<ReplicaItem> ToAll { get; } = [];
 
     public List<ReplicaItem>[] ToMember { get; } = [.. Enumerable.Range(0, members).Select(_ => new List<ReplicaItem>())];
@@ -17,10 +19,12 @@ internal sealed class ProposerOutbox(int members, int mostBatches)
 
     public void Reply(object origin, Reply reply) => Replies.Add((origin, reply));
 
-    /// <summary>The others are to hear of a shard's ballot and newest chosen version.</summary>
+    /// <summary>Schedules an announcement of the shard's ballot and latest chosen version.</summary>
     public void Announce(ShardOwner owner) => _toAnnounce.Add(owner);
 
-    /// <summary>The shards of which that changed since the last call.</summary>
+    /// <summary>
+    /// Removes and returns the announcements that were scheduled since the last call, for the shards that this node still owns.
+    /// </summary>
     public List<Announcement> TakeAnnouncements()
     {
         var list = _toAnnounce.Where(o => o.Holds).Select(o => new Announcement(o.Shard, o.Ballot, o.NewestChosen)).ToList();
@@ -28,12 +32,14 @@ internal sealed class ProposerOutbox(int members, int mostBatches)
         return list;
     }
 
-    /// <summary>What goes to all replicas now; none while enough is on its way already.</summary>
+    /// <summary>
+    /// Removes and returns the operations for all replicas. Returns an empty array if too many batches are already in flight.
+    /// </summary>
     public ReplicaItem[] TakeToAll(long nowMs)
     {
         if (ToAll.Count == 0 || !Window.IsOpen)
             return [];
-        // A Drop has no number, for nobody answers it: it holds nothing up.
+        // Purge operations have call ID 0 and receive no response, so they do not count for the batch window.
         var asked = ToAll.FindIndex(i => i.Round != 0);
         if (asked >= 0)
             Window.Sent(ToAll[asked].Round, nowMs);

@@ -1,37 +1,46 @@
-// Questions.cs - what a coordinator asks without having anything written: Lookups, Reads and Confirms (protocol.md section 4).
-// They go to a quorum; the others are asked when an answer is late or does not decide, or a member is suspected.
+// Calls that write no record (Prepare, Read and Confirm) are first sent to a minimal quorum, which saves work on the other
+// members. The remaining members are queried when a response is late, when the responses are inconclusive, or when a member is
+// suspected. See hedged requests in Dean and Barroso, "The Tail at Scale", CACM 2013.
 //
-// WHY       four members answered where two suffice. What one more would have told comes a moment later.
-// SOURCE    hedged requests: Dean, Barroso: "The Tail at Scale", CACM 2013.
-// WATCH     it steers only. A member that is not asked is one whose messages are lost.
+// Safety does not depend on hedging, because skipping a member is equivalent to losing the messages to that member.
 namespace Firecloud.Protocol;
 
-/// <summary>The questions of one coordinator that write nothing, on their way out and under way.</summary>
-/// <param name="rounds">Which of them are still of interest.</param>
-/// <param name="votes">Of the members.</param>
-/// <param name="self">The own number.</param>
-/// <param name="limits">How long a quorum has.</param>
-/// <param name="outbox">Where questions to single members go.</param>
+/// <summary>Batches and hedges a coordinator's Prepare, Read and Confirm calls.</summary>
+/// <param name="rounds">The table of in-flight calls, which is used to skip calls that have been abandoned.</param>
+/// <param name="votes">The votes of the members.</param>
+/// <param name="self">The index of the local member.</param>
+/// <param name="limits">The limits that specify the hedging delay and the batch window size.</param>
+/// <param name="outbox">The outbox for hedged requests to individual members.</param>
 internal sealed class Questions(RoundTable rounds, Votes votes, int self, ProposerLimits limits, ProposerOutbox outbox)
 {
     private readonly NearestQuorum _nearest = new(votes, self);
     private readonly List<Round> _unsent = [];
-    private readonly Queue<Batch> _underWay = new(); // to a quorum only
+    private readonly Queue<Batch> _underWay = new(); // Contains only the batches that were not sent to all members.
 
-    /// <summary>Writes have their own: a get does not wait for the syncs of puts.</summary>
+    /// <summary>
+    /// Gets the batch window for reads. It is separate from the window for writes, so that gets do not wait for the disk syncs of
+    /// puts.
+    /// </summary>
     public BatchWindow Window { get; } = new(limits.MaxBatches);
 
-    /// <summary>There are some to be sent.</summary>
+    /// <summary>Gets a value indicating whether any calls are waiting to be sent.</summary>
     public bool HasUnsent => _unsent.Count > 0;
 
-    /// <summary>Some went to a quorum only: somebody has to look soon whether they are late.</summary>
+    /// <summary>
+    /// Gets a value indicating whether any batch was sent to only a quorum and must soon be checked for late responses.
+    /// </summary>
     public bool MayBeLate => _underWay.Count > 0;
 
     public void Add(Round round) => _unsent.Add(round);
 
-    /// <summary>What goes out now, and to whom; nothing while enough is on its way already.</summary>
-    /// <param name="nowMs">The driver's clock.</param>
-    /// <param name="responsive">Members that answer. Bit i is member i.</param>
+    /// <summary>
+    /// Removes the unsent calls and returns them with their recipients. Returns no items if too many batches are already in
+    /// flight.
+    /// </summary>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    /// <param name="responsive">
+    /// The members that are reachable and not suspected, as a bit mask in which bit i represents member i.
+    /// </param>
     public (uint Members, ReplicaItem[] Items) Take(long nowMs, uint responsive)
     {
         if (_unsent.Count == 0 || !Window.IsOpen)
@@ -49,17 +58,17 @@ internal sealed class Questions(RoundTable rounds, Votes votes, int self, Propos
         return (members, Array.ConvertAll(asked, r => r.Item));
     }
 
-    /// <summary>A member has answered a batch of questions.</summary>
-    /// <param name="round">One of them.</param>
-    /// <param name="member">Who.</param>
-    /// <param name="nowMs">The driver's clock.</param>
+    /// <summary>Records the latency of a member's response to a batch, unless the batch was hedged.</summary>
+    /// <param name="round">Any call from the batch.</param>
+    /// <param name="member">The index of the responding member.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public void Answered(Round round, int member, long nowMs)
     {
         if (!round.IsHedged)
             _nearest.Note(member, nowMs - round.SentMs);
     }
 
-    /// <summary>Time passes: who is later than usual is not waited for alone.</summary>
+    /// <summary>Sends the batches whose responses are unusually late to the remaining members.</summary>
     public void OnTime(long nowMs)
     {
         while (_underWay.TryPeek(out var oldest))
@@ -72,15 +81,15 @@ internal sealed class Questions(RoundTable rounds, Votes votes, int self, Propos
         }
     }
 
-    /// <summary>Somebody who was asked may be gone.</summary>
+    /// <summary>Sends all in-flight batches to the remaining members, because an original recipient may have failed.</summary>
     public void AskOthers()
     {
         while (_underWay.TryDequeue(out var batch))
             AskOthers(batch, 0);
     }
 
-    /// <summary>Asks everybody who was not asked yet.</summary>
-    /// <returns>False when there is nobody.</returns>
+    /// <summary>Sends a call to all members that have not received it yet.</summary>
+    /// <returns>False if the call had already been sent to every member.</returns>
     public bool AskOthers(Round round)
     {
         var others = votes.AllMembers & ~round.Asked;
@@ -107,7 +116,7 @@ internal sealed class Questions(RoundTable rounds, Votes votes, int self, Propos
         }
         for (var i = 0; waitedMs > 0 && i < votes.Members; i++)
         {
-            // How long it takes is not known yet, but longer than that.
+            // The actual latency is not known yet but exceeds the time waited so far, so record a pessimistic estimate.
             if ((silent >> i & 1) != 0)
                 _nearest.Note(i, 3 * waitedMs);
         }

@@ -1,17 +1,23 @@
 namespace Firecloud.Protocol;
 
-/// <summary>Whom a coordinator reaches, as its driver says. It steers who is asked; safety never rests on it.</summary>
-/// <param name="configuration">The members.</param>
-/// <param name="self">The own number.</param>
+/// <summary>
+/// A coordinator's view of which members are reachable. The view is a routing hint, and safety does not depend on it.
+/// </summary>
+/// <param name="configuration">The current cluster configuration.</param>
+/// <param name="self">The index of the local member.</param>
 internal sealed class Reach(Configuration configuration, int self)
 {
-    /// <summary>Members that can be reached, self included. Bit i is member i.</summary>
+    /// <summary>
+    /// Gets the reachable members including the local member, as a bit mask in which bit i represents member i.
+    /// </summary>
     public uint Members { get; private set; } = configuration.Votes.AllMembers;
 
-    /// <summary>Of them, those that are not suspected. Steers who owns what.</summary>
+    /// <summary>
+    /// Gets the bit mask of the reachable members that are not suspected. Shard owners are selected from these members.
+    /// </summary>
     public uint Responsive { get; private set; } = configuration.Votes.AllMembers;
 
-    /// <summary>Members whose disk has no room for new values.</summary>
+    /// <summary>Gets or sets the bit mask of the members whose disks have no space for new values.</summary>
     public uint Full { get; set; }
 
     public int Votes => configuration.Votes.Of(Members);
@@ -19,19 +25,22 @@ internal sealed class Reach(Configuration configuration, int self)
     public int VotesWithRoom => configuration.Votes.Of(Members & ~Full);
 
     /// <summary>
-    /// Members with a quorum of votes can be reached and are not suspected. Else nothing is begun: it would only raise promises.
+    /// Gets a value indicating whether the reachable, unsuspected members form a quorum. Without a quorum, no new call is
+    /// started, because it could only raise the replicas' promised ballots.
     /// </summary>
     public bool HasQuorum => configuration.Votes.IsQuorum(Responsive);
 
-    /// <summary>Members with a quorum of votes can take new values.</summary>
+    /// <summary>Gets a value indicating whether the reachable members with free disk space form a quorum.</summary>
     public bool HasRoom => configuration.Votes.IsQuorum(Members & ~Full);
 
     public bool IsEverybody => Members == configuration.Votes.AllMembers;
 
-    /// <summary>The driver's view has changed.</summary>
-    /// <param name="members">Who can be reached.</param>
-    /// <param name="suspected">See <see cref="Coordinator.SetReachable"/>.</param>
-    /// <returns>Members that could not be reached before.</returns>
+    /// <summary>Updates the sets of reachable and suspected members.</summary>
+    /// <param name="members">The bit mask of the reachable members.</param>
+    /// <param name="suspected">
+    /// The bit mask of the reachable members that have recently stopped responding. See <see cref="Coordinator.SetReachable"/>.
+    /// </param>
+    /// <returns>The bit mask of the members that have become reachable.</returns>
     public uint Set(uint members, uint suspected)
     {
         var back = members & ~Members;
@@ -39,21 +48,25 @@ internal sealed class Reach(Configuration configuration, int self)
         return back;
     }
 
-    /// <summary>This node holds the shard, or will be asked to.</summary>
+    /// <summary>Returns true if this node owns the shard or is its preferred owner.</summary>
     public bool IsMine(ShardOwner owner) => owner.Holds || configuration.Preferred(owner.Shard, Responsive) == self;
 
     /// <summary>
-    /// For all it knows this node was the shard's last owner, and it would be the next; and a ballot can be promised.
+    /// Returns true if this node may reclaim an unowned shard. The node must be the last known owner and the preferred owner, a
+    /// quorum must be responsive, and no disk may be full.
     /// </summary>
     public bool MayReclaim(ShardOwner owner) =>
         !owner.HighestSeen.IsNone && owner.HighestSeen.Node == self && IsMine(owner) && HasQuorum && Full == 0;
 
     /// <summary>
-    /// A more preferred member in reach holds the shard, or will, where no ballot is known: no duel with it (section 5).
+    /// Returns true if a request should be redirected, because a responsive member with a better rank owns the shard or is
+    /// expected to take it. Redirecting avoids dueling proposers.
     /// </summary>
-    /// <param name="owner">This node's owner of the shard.</param>
-    /// <param name="request">What is asked.</param>
-    /// <param name="named">A ballot that it names; a higher one than was seen here tells who holds the shard.</param>
+    /// <param name="owner">This node's state for the shard.</param>
+    /// <param name="request">The request to route.</param>
+    /// <param name="named">
+    /// A ballot from the request. If it is higher than every locally known ballot, it determines the current owner.
+    /// </param>
     public bool ShouldAskHolder(ShardOwner owner, Request request, Ballot named = default)
     {
         var highest = named > owner.HighestSeen ? named : owner.HighestSeen;

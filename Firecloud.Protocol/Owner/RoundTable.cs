@@ -1,13 +1,16 @@
-// RoundTable.cs - the questions of one coordinator that are under way: numbers and sends them, sends them again to who does not
-// answer, and counts the memory that they hold: records to be written, answers, and requests that wait.
 namespace Firecloud.Protocol;
 
-/// <summary>A coordinator's rounds by number.</summary>
-/// <param name="configuration">Who is asked.</param>
-/// <param name="self">The own number.</param>
-/// <param name="limits">How many rounds, and for how long.</param>
-/// <param name="outbox">Where questions go.</param>
-/// <param name="before">Of the epoch before: no number is used again.</param>
+/// <summary>
+/// Tracks a coordinator's in-flight quorum calls by ID. The table sends each call, retransmits it to members that do not respond,
+/// and accounts for the memory of its records, responses and waiting requests.
+/// </summary>
+/// <param name="configuration">The configuration whose members receive the calls.</param>
+/// <param name="self">The index of the local member.</param>
+/// <param name="limits">The limits on the number and total size of the calls.</param>
+/// <param name="outbox">The outbox for requests to replicas.</param>
+/// <param name="before">
+/// The table of the previous epoch, or null. Numbering continues from that table, so that no call ID is reused.
+/// </param>
 internal sealed class RoundTable(
     Configuration configuration,
     int self,
@@ -16,34 +19,40 @@ internal sealed class RoundTable(
     RoundTable? before = null
 )
 {
-    private const int MaxLingeringResent = 100; // per tick
+    private const int MaxLingeringResent = 100;
 
     private readonly int _members = configuration.Members.Count;
     private readonly Dictionary<ulong, Round> _rounds = [];
     private readonly Queue<AcceptRound> _lingering = new();
     private readonly HashSet<PendingAnswers> _toConfirm = [];
     private long _lingeringBytes;
-    private long _answerBytes; // of one answer to a Lookup or a Read, on average lately
-    private ulong _lastNumber = before?._lastNumber ?? 0; // an odd number is a question's, an even one a write's
+    private long _answerBytes; // The moving average of the size of one Prepare or Read response.
+    // Accept calls have even IDs, and all other calls have odd IDs.
+    private ulong _lastNumber = before?._lastNumber ?? 0;
 
-    /// <summary>Those that write nothing.</summary>
+    /// <summary>Gets the queue that batches and hedges Prepare, Read and Confirm calls.</summary>
     public Questions Questions => field ??= new Questions(this, configuration.Votes, self, limits, outbox);
 
-    /// <summary>The driver's clock, for resending only.</summary>
+    /// <summary>Gets or sets the current monotonic time, in milliseconds.</summary>
     public long NowMs { get; set; } = before?.NowMs ?? 0;
 
     public int Count => _rounds.Count;
 
-    /// <summary>About how many bytes all rounds hold.</summary>
+    /// <summary>Gets the approximate memory usage of all calls, in bytes.</summary>
     public long Bytes { get; private set; }
 
-    /// <summary>No further request is taken.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the table is at capacity, in which case new requests are refused as busy.
+    /// </summary>
     public bool IsFull => Count >= limits.MaxRounds || Bytes >= limits.Memory / 2;
 
-    /// <summary>What replicas ask for must leave rounds for requests.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the table is at half capacity. Maintenance requests from replicas are then ignored to
+    /// leave capacity for clients.
+    /// </summary>
     public bool IsHalfFull => Count >= limits.MaxRounds / 2 || Bytes >= limits.Memory / 4;
 
-    /// <summary>Reads, which belong to no ballot, that have not been answered.</summary>
+    /// <summary>Gets a snapshot of the unfinished quorum reads, which do not belong to any ballot.</summary>
     public RecordRound[] Reads => [.. _rounds.Values.OfType<RecordRound>().Where(r => r.Owner is null && !r.Done)];
 
     public AcceptRound Accept(ShardOwner owner, KeyState state, Record record, Job? job, Decision decision) =>
@@ -57,17 +66,17 @@ internal sealed class RoundTable(
 
     public ConfirmRound Confirm(ShardOwner owner) => Start(NewConfirm(owner));
 
-    /// <summary>True for the number of a round that writes nothing.</summary>
+    /// <summary>Returns true if the ID belongs to a call that writes no record (Prepare, Read or Confirm).</summary>
     public static bool IsQuestion(ulong number) => (number & 1) != 0;
 
-    /// <summary>A Confirm that takes more answers until it is sent, with the batch.</summary>
+    /// <summary>Creates a Confirm call that is sent at the next flush. Until then, further gets can share the call.</summary>
     public ConfirmRound ConfirmAtFlush(ShardOwner owner, PendingAnswers answers)
     {
         _toConfirm.Add(answers);
         return NewConfirm(owner);
     }
 
-    /// <summary>The batch is closed.</summary>
+    /// <summary>Starts the Confirm calls that were created during the current batch of inputs.</summary>
     public void Flush()
     {
         foreach (var answers in _toConfirm)
@@ -78,20 +87,24 @@ internal sealed class RoundTable(
         _toConfirm.Clear();
     }
 
-    /// <summary>Nobody waits for more answers to a round, which may be over: the next batch of its kind may go.</summary>
+    /// <summary>
+    /// Acknowledges a call in its batch window, so that the next batch can be sent. The call may already have been removed.
+    /// </summary>
     public void HasArrived(ulong number) => (IsQuestion(number) ? Questions.Window : outbox.Window).Answered(number);
 
-    /// <summary>A record came for a round.</summary>
+    /// <summary>Accounts for the memory of a record that a replica returned for a call.</summary>
     public void Answered(RecordRound round, Record record)
     {
         _answerBytes += (record.BytesHeld - _answerBytes) / 8;
         Hold(round, record.BytesHeld);
     }
 
-    /// <summary>A request waits for a round.</summary>
+    /// <summary>Accounts for the memory of a request that is waiting for a call.</summary>
     public void Hold(Round round, Request request) => Hold(round, request.Operation.BytesHeld);
 
-    /// <summary>The round is under way, or decided and still resent to members that have not answered.</summary>
+    /// <summary>
+    /// Returns true if the call is in flight, or is chosen but still being retransmitted to members that have not responded.
+    /// </summary>
     public bool Contains(Round round) => _rounds.ContainsKey(round.Number);
 
     public bool TryGetValue(ulong number, out Round? round) => _rounds.TryGetValue(number, out round);
@@ -106,7 +119,10 @@ internal sealed class RoundTable(
             accept.State.Forget(accept);
     }
 
-    /// <summary>A lost ballot's rounds are over; Reads belong to no ballot.</summary>
+    /// <summary>
+    /// Removes all calls of a shard owner that has lost its ballot. Quorum reads are unaffected, because they do not belong to a
+    /// ballot.
+    /// </summary>
     public void RemoveAll(ShardOwner owner)
     {
         while (owner.LastRound is { } round)
@@ -114,8 +130,8 @@ internal sealed class RoundTable(
     }
 
     /// <summary>
-    /// A round is done. A decided Accept stays until every member has answered, within a bound: replicas that missed it get it
-    /// again.
+    /// Removes a completed call. A chosen Accept call instead moves to a bounded backlog until every member has responded, so
+    /// that it can be retransmitted.
     /// </summary>
     public void Retire(Round round)
     {
@@ -132,13 +148,13 @@ internal sealed class RoundTable(
         TrimLingering();
     }
 
-    /// <summary>Asks members again that have not answered.</summary>
-    /// <param name="members">Which of them.</param>
-    /// <param name="sentUntilMs">What was sent later has time.</param>
+    /// <summary>Retransmits calls to the members that have not responded.</summary>
+    /// <param name="members">The bit mask of the members to retransmit to.</param>
+    /// <param name="sentUntilMs">The cutoff time. Calls that were last sent after this time are skipped.</param>
     public void Resend(uint members, long sentUntilMs)
     {
-        // Somebody waits for what is undecided. What lingers only brings a member up to date: a few at a time, or a member that
-        // comes back after a long time would slow everybody down.
+        // Undecided calls are always retransmitted, because clients are waiting for them. Chosen calls only update a lagging
+        // member and are rate-limited, so that a member that returns after a long outage does not slow down the cluster.
         var lingering = 0;
         foreach (var round in _rounds.Values)
         {
@@ -165,7 +181,8 @@ internal sealed class RoundTable(
     {
         _rounds.Add(round.Number, round);
         Link(round);
-        // What is asked for comes, and it would be late to count it then: a thousand small questions may bring a gigabyte.
+        // Reserve memory for the expected response now, because a thousand small reads could return a gigabyte before the limit
+        // took effect.
         Hold(
             round,
             round is AcceptRound accept ? accept.Record.BytesHeld
@@ -179,7 +196,8 @@ internal sealed class RoundTable(
         return round;
     }
 
-    // An owner may lose its ballot while ten thousand rounds of others are under way, and all owners at one moment.
+    // Each owner's calls form a linked list, so that they can be removed without scanning the table. All owners may lose their
+    // ballots simultaneously while thousands of calls are in flight.
     private static void Link(Round round)
     {
         if (round.Owner is not { } owner)
@@ -200,15 +218,16 @@ internal sealed class RoundTable(
         (round.Before, round.After) = (null, null);
     }
 
-    // Until it is removed.
+    // Adds bytes to a call's memory usage. The bytes are released when the call is removed.
     private void Hold(Round round, long bytes)
     {
         round.BytesHeld += bytes;
         Bytes += bytes;
     }
 
-    // Those that ended meanwhile go too: their records may be large. At most half of all rounds, and of their memory, linger,
-    // or a member that stays away would use all of it up and every request were refused as busy.
+    // Trims the retransmit backlog to half of the call and in-flight memory limits. Otherwise, an unreachable member would cause
+    // all requests to be refused as busy. Entries that have already completed are also dequeued, because their records may be
+    // large.
     private void TrimLingering()
     {
         var most = Math.Min(limits.MaxLingering, limits.MaxRounds / 2);

@@ -1,14 +1,17 @@
-// Rounds.cs - what a coordinator waits for: one object per question that is under way.
+// The quorum call types. A quorum call is one operation that a coordinator sends to the replicas, together with the responses
+// received so far.
 namespace Firecloud.Protocol;
 
-/// <summary>A client's request at a coordinator.</summary>
-/// <param name="Request">The request.</param>
-/// <param name="Origin">Whom the driver answers; opaque here.</param>
-/// <param name="Fresh">Attempt 1, under the ballot it named: it may take the blind path, and its "no" need not be
-/// written.</param>
+/// <summary>A client request that a coordinator is executing.</summary>
+/// <param name="Request">The request from the gateway.</param>
+/// <param name="Origin">The opaque destination of the reply.</param>
+/// <param name="Fresh">
+/// True for a first attempt that executes under the ballot that it specified. Only such an attempt may be a blind write, and its
+/// failed condition does not need to be stored.
+/// </param>
 internal readonly record struct Job(Request Request, object Origin, bool Fresh);
 
-/// <summary>One question to the replicas.</summary>
+/// <summary>One operation that a coordinator sends to the replicas and that completes when a quorum has responded.</summary>
 internal abstract class Round(ulong number, int shard, ShardOwner? owner, long startedMs)
 {
     public Tally Tally;
@@ -17,34 +20,41 @@ internal abstract class Round(ulong number, int shard, ShardOwner? owner, long s
 
     public int Shard { get; } = shard;
 
-    /// <summary>The shard's owner under whose ballot it is asked; null for a Read.</summary>
+    /// <summary>Gets the shard owner under whose ballot the call is made, or null for a quorum read.</summary>
     public ShardOwner? Owner { get; } = owner;
 
-    /// <summary>When it was last sent, by the driver's clock.</summary>
+    /// <summary>Gets or sets the monotonic time at which the call was last sent, in milliseconds.</summary>
     public long SentMs { get; set; } = startedMs;
 
     public bool Done { get; set; }
 
-    /// <summary>The members that it was sent to. Bit i is member i.</summary>
+    /// <summary>Gets or sets the members to which the call was sent, as a bit mask in which bit i represents member i.</summary>
     public uint Asked { get; set; } = ~0u;
 
-    /// <summary>The first to be asked did not suffice, so everybody was.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the call was sent to the remaining members, because the initial quorum was late or
+    /// inconclusive.
+    /// </summary>
     public bool IsHedged { get; set; }
 
-    /// <summary>About how many bytes it holds: see <see cref="RoundTable"/>.</summary>
+    /// <summary>
+    /// Gets or sets the approximate memory usage that <see cref="RoundTable"/> attributes to this call, in bytes.
+    /// </summary>
     public long BytesHeld { get; set; }
 
-    /// <summary>Its neighbours among the rounds of the same owner: see <see cref="RoundTable"/>.</summary>
+    /// <summary>
+    /// Gets or sets the adjacent call in the linked list of the same owner's calls, which <see cref="RoundTable"/> maintains.
+    /// </summary>
     public Round? Before { get; set; }
 
     /// <inheritdoc cref="Before"/>
     public Round? After { get; set; }
 
-    /// <summary>What is sent, also again.</summary>
+    /// <summary>Gets the operation that is sent or retransmitted to the replicas.</summary>
     public abstract ReplicaItem Item { get; }
 }
 
-/// <summary>An Accept of one record.</summary>
+/// <summary>A quorum call that asks the replicas to accept one record (Paxos phase 2).</summary>
 internal sealed class AcceptRound(
     ulong number,
     ShardOwner owner,
@@ -59,21 +69,30 @@ internal sealed class AcceptRound(
 
     public Record Record { get; } = record;
 
-    /// <summary>The request behind it; null when the owner wrote for itself.</summary>
+    /// <summary>Gets the client request that caused the write, or null for an internal write by the owner.</summary>
     public Job? Job { get; } = job;
 
     public Decision Decision { get; } = decision;
 
-    /// <summary>Decided, and kept for members that have not answered.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the call is chosen and is kept only for retransmission to members that have not
+    /// responded.
+    /// </summary>
     public bool Lingers { get; set; }
 
-    /// <summary>A tombstone that every member has accepted and that is about to be dropped.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the record is a tombstone that every member has accepted and that is waiting to be
+    /// purged.
+    /// </summary>
     public bool AwaitsDrop { get; set; }
 
     public override ReplicaItem Item => new(ReplicaAsk.Accept, Number, Shard, Record.Version.Ballot, State.Key, Record);
 }
 
-/// <summary>A Confirm: is a quorum still ours? It serves every get that arrived before it was sent.</summary>
+/// <summary>
+/// A quorum call that verifies that the owner's ballot is still current. One call serves all gets that arrived before it was
+/// sent.
+/// </summary>
 internal sealed class ConfirmRound(ulong number, ShardOwner owner, Ballot ballot, long startedMs)
     : Round(number, owner.Shard, owner, startedMs)
 {
@@ -82,7 +101,10 @@ internal sealed class ConfirmRound(ulong number, ShardOwner owner, Ballot ballot
     public override ReplicaItem Item => new(ReplicaAsk.Confirm, Number, Shard, ballot, default, null);
 }
 
-/// <summary>A Lookup, or a Read where there is no ballot, of one key, with every member's latest answer.</summary>
+/// <summary>
+/// A Prepare call or a quorum read for one key, together with the latest response of each member. The call is a quorum read if it
+/// has no ballot.
+/// </summary>
 internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ballot ballot, Key key, int members, long startedMs)
     : Round(number, shard, owner, startedMs)
 {
@@ -90,13 +112,15 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
 
     public Key Key { get; } = key;
 
-    /// <summary>The request that a Lookup was begun for.</summary>
+    /// <summary>Gets or sets the request that caused this Prepare call, or null if there is none.</summary>
     public Request? Starter { get; set; }
 
-    /// <summary>A Read's request.</summary>
+    /// <summary>Gets the client request that this quorum read serves.</summary>
     public Job Reader { get; init; }
 
-    /// <summary>A member told the version only, as the value is large.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a member omitted the value from its response because the value is large.
+    /// </summary>
     public bool HasWithheld { get; private set; }
 
     public override ReplicaItem Item =>
@@ -110,7 +134,8 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
     }
 
     /// <summary>
-    /// The newest record among the answers that count, be it only heard; of several alike one whose value is told.
+    /// Returns the latest record among the counted responses, even if that record is unaccepted. Among equal versions, a response
+    /// that includes the value is preferred.
     /// </summary>
     public StoredRecord Newest(Votes votes, Rules rules)
     {
@@ -127,7 +152,7 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
         return newest;
     }
 
-    /// <summary>The highest dropped version that an answer which counts named.</summary>
+    /// <summary>Returns the highest purge watermark among the counted responses.</summary>
     public EntryVersion Dropped(Votes votes, Rules rules)
     {
         var dropped = EntryVersion.None;
@@ -140,8 +165,8 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
         return dropped;
     }
 
-    /// <summary>The answer to a Read.</summary>
-    /// <param name="newest">What is told.</param>
+    /// <summary>Creates the reply to the get that this quorum read serves.</summary>
+    /// <param name="newest">The record to return to the client.</param>
     public Reply Told(Record newest) =>
         new()
         {
@@ -158,7 +183,7 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
             LeaseMs = Reader.Request.Operation.ReturnsExpiry ? newest.LeaseMs : 0,
         };
 
-    /// <summary>Members that answered with an older version.</summary>
+    /// <summary>Returns the members that responded with a version older than <paramref name="newest"/>.</summary>
     public IEnumerable<int> Behind(EntryVersion newest)
     {
         for (var i = 0; i < _answers.Length; i++)
@@ -169,7 +194,8 @@ internal sealed class RecordRound(ulong number, int shard, ShardOwner? owner, Ba
     }
 
     /// <summary>
-    /// True when members that count, hold this version, and did not merely hear of it, are a quorum: it is chosen.
+    /// Returns true if the counted members that have accepted this version form a quorum, which proves that the version is
+    /// chosen. Unaccepted copies do not count.
     /// </summary>
     public bool HeldByQuorum(Votes votes, EntryVersion version, Rules rules)
     {

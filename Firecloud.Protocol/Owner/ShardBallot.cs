@@ -1,36 +1,38 @@
 namespace Firecloud.Protocol;
 
-/// <summary>The ballots of one shard, as one coordinator knows them (protocol.md section 5).</summary>
+/// <summary>Tracks a coordinator's own ballot and the highest ballot that it has seen for one shard.</summary>
 internal sealed class ShardBallot(ProposerContext context)
 {
-    private Ballot _own; // the last one taken
+    private Ballot _own; // The last ballot that this coordinator took, which it may no longer hold.
     private long _blindFromMs;
 
-    /// <summary>The highest ballot ever seen.</summary>
+    /// <summary>Gets the highest ballot that this coordinator has seen for the shard.</summary>
     public Ballot HighestSeen { get; private set; }
 
-    /// <summary>The ballot held, or none.</summary>
+    /// <summary>Gets the coordinator's current ballot, or none if it does not own the shard.</summary>
     public Ballot Held => Holds ? _own : Ballot.None;
 
     public bool Holds { get; private set; }
 
     /// <summary>
-    /// A blind write wipes no traces of requests that the owner before left undecided: they have come again by now (rule 5).
+    /// Gets a value indicating whether blind writes are allowed. They are disabled briefly after a takeover, because they would
+    /// erase deduplication entries that retries of the previous owner's undecided requests still need.
     /// </summary>
     public bool MayWriteBlindly => context.NowMs >= _blindFromMs;
 
-    /// <summary>Notes a ballot.</summary>
-    /// <returns>True when it outranks the one held.</returns>
+    /// <summary>Records a ballot that was seen for the shard.</summary>
+    /// <returns>True if this coordinator owns the shard and its ballot has been superseded.</returns>
     public bool Note(Ballot ballot)
     {
-        // A ballot of an epoch that this node has not adopted can't outrank one of ours; no honest node sends it.
+        // Ignore ballots from an epoch that this node has not installed, because it could not outbid them. A correct node never
+        // sends such a ballot.
         if (HighestSeen < ballot && ballot.Epoch <= context.Configuration.Epoch)
             HighestSeen = ballot;
         return Holds && _own < HighestSeen;
     }
 
-    /// <summary>Takes a ballot above all that were seen.</summary>
-    /// <returns>False when the one held is that already.</returns>
+    /// <summary>Takes a new ballot that is higher than every ballot seen so far.</summary>
+    /// <returns>False if the coordinator already holds the highest known ballot.</returns>
     public bool Take()
     {
         if (Holds && _own >= HighestSeen)
@@ -42,8 +44,8 @@ internal sealed class ShardBallot(ProposerContext context)
         return true;
     }
 
-    /// <summary>Ends the ownership.</summary>
-    /// <returns>False when there was none.</returns>
+    /// <summary>Gives up the ownership of the shard.</summary>
+    /// <returns>False if the coordinator did not own the shard.</returns>
     public bool GiveUp()
     {
         var held = Holds;

@@ -1,8 +1,8 @@
 namespace Firecloud.Protocol;
 
-/// <summary>The keys that the owner of one shard knows under its present ballot.</summary>
-/// <param name="cache">Bounds them, with those of the other shards.</param>
-/// <param name="rules">Say which may leave.</param>
+/// <summary>The keys that a shard owner has cached under its current ballot.</summary>
+/// <param name="cache">The cache that limits the total number and size of the keys across all shards.</param>
+/// <param name="rules">The protocol rules, which determine whether a key can be evicted.</param>
 internal sealed class ShardKeys(KeyCache cache, Rules rules)
 {
     private readonly Dictionary<Key, KeyState> _keys = [];
@@ -23,7 +23,7 @@ internal sealed class ShardKeys(KeyCache cache, Rules rules)
 
     public KeyState? Find(Key key) => _keys.GetValueOrDefault(key);
 
-    /// <summary>What is known of the key is still this.</summary>
+    /// <summary>Returns true if the given object is still the cached state of its key.</summary>
     public bool Contains(KeyState state) => Find(state.Key) == state;
 
     public void Remove(KeyState state)
@@ -32,8 +32,8 @@ internal sealed class ShardKeys(KeyCache cache, Rules rules)
         _keys.Remove(state.Key);
     }
 
-    /// <summary>Removes a key on which no work is under way.</summary>
-    /// <returns>False when it has to stay.</returns>
+    /// <summary>Evicts a key unless it has in-flight work.</summary>
+    /// <returns>False if the key must stay in the cache.</returns>
     public bool TryEvict(KeyState state)
     {
         if (!Contains(state))

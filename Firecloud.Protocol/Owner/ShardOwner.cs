@@ -1,50 +1,60 @@
-// ShardOwner.cs - one shard at one coordinator: its ballot, its keys and the requests under way (protocol.md sections 5, 6).
+// ShardOwner holds one coordinator's ballot, cached keys and in-flight requests for one shard (see "Reads and writes" and
+// "At-most-once execution" in docs/protocol.md). Requests and replica responses may arrive late, twice or never.
 //
-// INPUTS   requests; answers that the Proposer hands on. Each may come late, twice or never.
-// OUTPUTS  rounds and replies, by way of what all owners of the coordinator share.
-// WATCH    nothing here is remembered across a lost ballot: what was in flight is left to the gateways' further attempts.
+// The cached keys and in-flight requests are discarded when the ballot is lost. The gateways then resolve those requests by
+// retrying them.
 namespace Firecloud.Protocol;
 
-/// <summary>Runs the requests of one shard.</summary>
+/// <summary>Executes the requests for one shard on one coordinator, taking ownership of the shard when necessary.</summary>
 internal sealed class ShardOwner(ProposerContext context, int shard)
 {
     private readonly ShardKeys _keys = new(context.Cache, context.Rules);
     private readonly Overtaken _overtaken = new();
     private readonly ShardBallot _ballot = new(context);
-    private long? _confirmedMs; // when a quorum had promised the ballot held: nothing older is chosen any more
+    // The time at which a quorum had promised the current ballot. No write of an earlier ballot can be chosen afterwards.
+    private long? _confirmedMs;
 
     // The last time at which this owner adopted a leased record that was written under an earlier ballot and was not known to be
     // chosen.
     private long _adoptedMs;
-    private int _reads; // in a row that speak for taking the shard back
-    private ConfirmRound? _reclaim; // of the ballot held, where gets made it be taken
+    private int _reads; // The number of consecutive quorum reads that count towards reclaiming the shard.
+    // The Confirm call for the current ballot, if that ballot was taken to reclaim the shard for reads.
+    private ConfirmRound? _reclaim;
 
     public int Shard { get; } = shard;
 
-    /// <summary>The highest ballot ever seen in this shard.</summary>
+    /// <summary>Gets the highest ballot that this coordinator has seen for the shard.</summary>
     public Ballot HighestSeen => _ballot.HighestSeen;
 
-    /// <summary>The ballot held, or none.</summary>
+    /// <summary>Gets the coordinator's current ballot, or none if it does not own the shard.</summary>
     public Ballot Ballot => _ballot.Held;
 
     public bool Holds => _ballot.Holds;
 
-    /// <summary>Gets run here. Until a ballot that gets have caused is promised they are Reads, which wait for no sync.</summary>
+    /// <summary>
+    /// Gets a value indicating whether gets are served by this owner. While a reclaimed ballot is unconfirmed, gets remain quorum
+    /// reads, which do not wait for a disk sync.
+    /// </summary>
     public bool AnswersGets => Holds && _reclaim is not { Done: false };
 
-    /// <summary>The newest version known to be chosen.</summary>
+    /// <summary>Gets the latest version of the shard that is known to be chosen.</summary>
     public EntryVersion NewestChosen { get; private set; }
 
     public int CachedKeys => _keys.Count;
 
-    /// <summary>The newest of its rounds that are under way or linger; kept by <see cref="RoundTable"/>.</summary>
+    /// <summary>
+    /// Gets or sets the tail of the linked list of this owner's calls, which <see cref="RoundTable"/> maintains.
+    /// </summary>
     public Round? LastRound { get; set; }
 
     private OwnerReplies Replies => field ??= new OwnerReplies(context, this);
 
     private PendingAnswers Answers => field ??= new PendingAnswers(context, this);
 
-    /// <summary>Takes a request: refuses it, names another ballot or holder, or runs it (rules 1 and 2).</summary>
+    /// <summary>
+    /// Executes a request if it satisfies the first-attempt and retry ballot rules. Otherwise, rejects the request, redirects it,
+    /// or replies with the current ballot.
+    /// </summary>
     public void Submit(Request request, object origin)
     {
         var least = context.Rules.LeastBallot(_overtaken.Note(request, Ballot));
@@ -70,7 +80,9 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         Run(new Job(request, origin, fresh));
     }
 
-    /// <summary>Notes a ballot; a higher one than ours ends our ownership.</summary>
+    /// <summary>
+    /// Records a ballot that was seen for the shard, and steps down if that ballot is higher than the current one.
+    /// </summary>
     public void Saw(Ballot ballot)
     {
         if (_ballot.Note(ballot))
@@ -78,7 +90,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// Ends the ownership: requests that were not sent start over elsewhere, those in flight are left undecided.
+    /// Gives up the ownership of the shard. Requests that have written nothing are redirected, and in-flight writes are reported
+    /// as undecided.
     /// </summary>
     public void GiveUp() => GiveUp(ReplyStatus.AskHolder);
 
@@ -95,10 +108,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// No quorum answers: the ownership ends. What has written nothing is refused, and the gateways of what may have try
-    /// elsewhere, rather than wait for their patience to end. Others may own the shard by the time that a quorum is back: a
-    /// write under the old ballot would be refused then when parts of it are written, a Lookup under the next one when nothing
-    /// is.
+    /// Steps down because no quorum is responsive. Requests that have written nothing are refused, and in-flight writes are
+    /// reported as undecided so that their gateways retry without waiting for a timeout.   Another node may own the shard when
+    /// the quorum returns. A write under the old ballot could then be partially accepted, whereas a rejected Prepare under a new
+    /// ballot writes nothing.
     /// </summary>
     public void OnQuorumLost() => GiveUp(ReplyStatus.NoQuorum);
 
@@ -112,7 +125,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         var newest = round.Newest(context.Configuration.Votes, context.Rules).Record;
         if (context.Rules.HasLost(newest.Version, Ballot))
         {
-            // A later owner wrote that: what waits here starts over, under a higher ballot or elsewhere.
+            // A later owner wrote this record, so the waiting requests must restart under a higher ballot or on another node.
             Saw(newest.Version.Ballot);
             GiveUp();
             return;
@@ -123,14 +136,17 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             RefreshKnown(state);
         if (state.IsReported)
             ExpireKnown(state);
-        // The Lookup was sent after its starter arrived, and a quorum promised: for that one request it is a Confirm as well.
+        // The Prepare call also serves as the Confirm for the request that caused it, because a quorum promised the ballot after
+        // that request arrived.
         foreach (var job in state.TakeWaiting())
             RunKnown(state, job, confirmed: ReferenceEquals(job.Request, round.Starter));
     }
 
     public void OnConfirmed(ConfirmRound round) => Answers.OnConfirmed(round);
 
-    /// <summary>A version is chosen: with it every earlier one of the same key and ballot is decided.</summary>
+    /// <summary>
+    /// Handles an Accept call that has reached a quorum. All earlier in-flight versions of the same key are decided with it.
+    /// </summary>
     public void OnAccepted(AcceptRound round)
     {
         var state = round.State;
@@ -150,12 +166,13 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// A replica could not take a version below its dropped one: the newest record is written again (section 8).
+    /// Handles a replica's rejection of a version that is not above its purge watermark. The record is rewritten under a new
+    /// version if it is still the latest.
     /// </summary>
     public void OnTooOld(AcceptRound round)
     {
-        // Decided, it would only be refused again. What has left the cache since is asked for when that member next compares
-        // its records.
+        // Stop retransmitting a chosen call, because the replica would reject it again. If the key is no longer cached, the
+        // replica requests a rewrite during its next anti-entropy comparison.
         if (round.Done)
             context.Rounds.Remove(round);
         var isNewest = _keys.Contains(round.State) && round.State.Latest!.Version == round.Record.Version;
@@ -163,7 +180,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Rewrite(round.State, round.Record);
     }
 
-    /// <summary>Writes the newest record of a key again under this ballot, so that every member can take it.</summary>
+    /// <summary>Rewrites the latest record of a key under the current ballot, so that every member can store it.</summary>
     public void Refresh(Key key)
     {
         TakeBallot();
@@ -178,14 +195,15 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// A replica finds that a key's value has expired and nobody has noticed: looks at it, with this node's clock (section 11).
+    /// Handles a replica's report that a value has expired. The owner checks the expiration against its own clock and writes a
+    /// tombstone if it agrees.
     /// </summary>
     public void Expire(Key key)
     {
         TakeBallot();
         var state = _keys.GetOrAdd(key);
         if (state.Lookup is not null || state.InFlight.Count > 0)
-            return; // a report comes again
+            return; // The replica will report the key again.
         state.IsReported = true;
         if (state.Latest is null)
             StartLookup(state);
@@ -193,8 +211,11 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             ExpireKnown(state);
     }
 
-    /// <summary>A tombstone that every member has accepted leaves the cache, if it is the key's newest record.</summary>
-    /// <returns>True when it may be dropped.</returns>
+    /// <summary>
+    /// Checks whether a tombstone that every member has accepted is still the key's latest record. If so, the key is removed from
+    /// the cache unless it is in use.
+    /// </summary>
+    /// <returns>True if the tombstone can be purged.</returns>
     public bool ForgetTombstone(AcceptRound round)
     {
         var isOurs = Holds && round.Record.Version.Ballot == Ballot;
@@ -204,7 +225,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         return isNewest;
     }
 
-    /// <summary>Begins the ownership, under a ballot above all that were seen.</summary>
+    /// <summary>
+    /// Takes ownership of the shard under a ballot higher than any seen so far. Does nothing if this coordinator is already the
+    /// owner.
+    /// </summary>
     public void TakeBallot()
     {
         if (!_ballot.Take())
@@ -214,16 +238,19 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     }
 
     /// <summary>
-    /// A get was answered by a Read. A shard that nobody writes would stay without an owner after a restart or a pause, and
-    /// every get of it would read two stores (section 5).
+    /// Counts a get that a quorum read served, and reclaims the shard after enough such gets. Otherwise, a read-only shard would
+    /// stay unowned after a restart or a pause, and every get would read two stores.
     /// </summary>
-    /// <param name="version">What was read.</param>
-    /// <param name="isLarge">Its value was read at home; a Lookup would bring it from every member that is asked.</param>
+    /// <param name="version">The version that the quorum read returned.</param>
+    /// <param name="isLarge">
+    /// True if the value is large. Such reads reset the count, because a Prepare call would transfer the value from every queried
+    /// member.
+    /// </param>
     public void OnRead(EntryVersion version, bool isLarge)
     {
         if (Holds || context.Limits.ReclaimAfterGets == 0)
             return;
-        Saw(version.Ballot); // its owner's announcement may not have come
+        Saw(version.Ballot); // The announcement from the ballot's owner may not have arrived.
         _reads = isLarge || !context.Reach.MayReclaim(this) ? 0 : _reads + 1;
         if (_reads < context.Limits.ReclaimAfterGets)
             return;
@@ -235,7 +262,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         var state = _keys.GetOrAdd(job.Request.Key);
         state.Uses = Math.Min(state.Uses + 1, 2);
-        // Who waits for a Lookup of the key is not overtaken: writes on one key go out in arrival order.
+        // A request must not overtake requests that are waiting for a Prepare call, because writes to one key execute in arrival
+        // order.
         if (state.Latest is not null && state.Lookup is null)
             RunKnown(state, job);
         else if (_ballot.MayWriteBlindly && context.Rules.MayGoBlind(state, job))
@@ -255,10 +283,10 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     private void RefreshKnown(KeyState state)
     {
         state.Refresh = false;
-        // One in flight does it already; so does one that is decided and on its way to the last members.
+        // No rewrite is needed if the latest record is already in flight or is still being retransmitted.
         var underWay = state.LastAccept?.Record == state.Latest;
-        // Where a quorum holds nothing, a member still holds what the others have dropped: a tombstone above it, and the drop of
-        // that, ends it.
+        // If the quorum has no record, some member still stores a record that the others have purged. Writing and purging a newer
+        // tombstone removes that record.
         if (!underWay)
             Rewrite(state, state.Latest!);
     }
@@ -281,13 +309,14 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         else
         {
-            // Unfinished business of an earlier owner: nobody may see it before a quorum holds it under this ballot.
+            // An earlier owner may have left this write incomplete. No client may see the record until a quorum has accepted it
+            // under the current ballot.
             Rewrite(state, newest);
         }
     }
 
     // Returns an upper bound on the time at which the value was written. The value's lease is measured from this bound, so that
-    // it never expires early (protocol.md section 11).
+    // it never expires early.
     private long WrittenByMs(Record record, bool isDecided)
     {
         if (record.Modified.Ballot == Ballot)
@@ -315,8 +344,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         if (!job.Fresh && state.InFlightOf(request.Id) is { } underWay)
         {
-            // Another attempt's write only takes long: once it is chosen that is the answer to each, whatever has followed it
-            // since.
+            // An earlier attempt of this request is still in flight. Its result also applies to this attempt once it is chosen,
+            // regardless of later writes.
             var written = Replies.Written(request, underWay);
             state.Answers.Add(new PendingAnswer(job, state, underWay.Record, written) { Confirmed = true });
             return;
@@ -328,14 +357,16 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
         if (!job.Fresh && context.Rules.MayBeForgotten(latest, request))
         {
-            // Rule 5: an earlier attempt may have been applied and fallen off the list since.
+            // The outcome is unknown, because an earlier attempt may have been applied and then evicted from the deduplication
+            // list.
             context.Outbox.Reply(job.Origin, Replies.NotRun(request, ReplyStatus.Unknown));
             return;
         }
-        // What is written makes an expiry before it true as well (section 11); a "no" that is not written needs the tombstone.
+        // A write to an expired key also commits the expiration. A failed condition that is not stored needs a separate tombstone
+        // instead.
         var found = context.Rules.IsOver(latest, ClockFor(state)) ? context.Rules.Over(latest) : latest;
         var decision = Decide(request.Operation, found);
-        // Rule 6: the "no" of a later attempt is written, to bury what earlier attempts may have left.
+        // The failed condition of a retry is stored, so that it supersedes any partial write from an earlier attempt.
         if (!decision.Writes && !context.Rules.WritesNo(job.Fresh))
         {
             Answers.Add(state, job, Replies.Refusal(request, WithoutExpired(state), decision), confirmed);
@@ -346,8 +377,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         }
     }
 
-    // Nobody is told that a value has expired before a tombstone says so to everybody, and for ever: whoever is told waits
-    // until it is chosen.
+    // Returns the key's latest record, first replacing an expired value with a tombstone. Replies wait until that tombstone is
+    // chosen, so a value that was reported as expired can never reappear.
     private Record WithoutExpired(KeyState state)
     {
         var latest = state.Latest!;
@@ -359,7 +390,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
         return state.Latest!;
     }
 
-    // A replica's word begins it; this node's own clock decides.
+    // Checks a value that a replica reported as expired. Only the owner's clock determines whether the value has expired.
     private void ExpireKnown(KeyState state)
     {
         state.IsReported = false;
@@ -368,7 +399,8 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
             Accept(state, latest.Expired(NextVersion()), null, default);
         else if (latest.LeaseMs > 0 && latest.Expires <= context.WallMs)
         {
-            // Counted anew since. Else it would be reported again and again, and others not.
+            // The lease is still running on this owner's clock, so move the stored expiration time forward. Otherwise, replicas
+            // would keep reporting this key instead of others.
             var left = latest.LeaseMs - (context.NowMs - state.KnownSinceMs);
             Accept(state, latest.Rewritten(NextVersion(), context.WallMs + left), null, default);
         }
@@ -402,7 +434,7 @@ internal sealed class ShardOwner(ProposerContext context, int shard)
     {
         state.Latest = null;
         if (state.IsIdle)
-            return; // most are, and there may be a hundred thousand
+            return; // Return early for idle keys, which are most of up to 100,000 cached keys.
         foreach (var job in state.Waiting.Concat(state.Answers.ToArray().Select(a => a.Job)))
         {
             context.Outbox.Reply(job.Origin, Replies.NotRun(job.Request, ofUnsent));

@@ -1,7 +1,7 @@
 namespace Firecloud.Protocol;
 
-/// <summary>A list that mostly has one item or none, and then takes no object of its own.</summary>
-/// <remarks>A mutable struct: a field of who has it, never copied.</remarks>
+/// <summary>A list that stores its first item inline, so that it allocates nothing while it has at most one item.</summary>
+/// <remarks>This is a mutable struct. Store it in a field and never copy it.</remarks>
 internal struct SmallList<T>
     where T : class
 {
@@ -10,7 +10,7 @@ internal struct SmallList<T>
 
     public readonly int Count => _first is null ? 0 : 1 + (_others?.Count ?? 0);
 
-    /// <param name="index">Below <see cref="Count"/>.</param>
+    /// <param name="index">The zero-based index, which must be less than <see cref="Count"/>.</param>
     public T this[int index]
     {
         readonly get => index == 0 ? _first! : _others![index - 1];
@@ -31,7 +31,7 @@ internal struct SmallList<T>
             (_others ??= []).Add(item);
     }
 
-    /// <summary>Keeps so many of the first, and removes the others.</summary>
+    /// <summary>Keeps the first <paramref name="count"/> items and removes the rest.</summary>
     public void Truncate(int count)
     {
         if (count == 0)
@@ -40,7 +40,7 @@ internal struct SmallList<T>
             _others?.RemoveRange(count - 1, Count - count);
     }
 
-    /// <summary>Removes so many of the first.</summary>
+    /// <summary>Removes the first <paramref name="count"/> items.</summary>
     public void RemoveFirst(int count)
     {
         if (count == Count)

@@ -3,17 +3,18 @@ using System.Runtime.CompilerServices;
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Who answered one round, and with how many votes: each member once, none of a life that another answer outdates.
+/// Counts the votes of the members that have responded to one quorum call. Each member counts at most once, and a response is
+/// ignored if another response shows that its incarnation is outdated.
 /// </summary>
-/// <remarks>protocol.md section 4. A mutable struct: one per round, never copied.</remarks>
+/// <remarks>This is a mutable struct. Each call stores one instance, which must never be copied.</remarks>
 internal struct Tally
 {
     private LivesOfMembers _lives;
 
-    /// <summary>Bit i: member i answered.</summary>
+    /// <summary>Gets the members that have responded, as a bit mask in which bit i represents member i.</summary>
     public uint Answered { get; private set; }
 
-    /// <summary>Notes an answer; a second one of the same member replaces the first.</summary>
+    /// <summary>Records a member's response. A later response from the same member replaces the earlier one.</summary>
     public void Add(int member, Lives lives)
     {
         _lives[member] = lives;
@@ -22,7 +23,10 @@ internal struct Tally
 
     public void Clear() => this = default;
 
-    /// <summary>Members that count: those that answered, without those of which another answer knows a later life.</summary>
+    /// <summary>
+    /// Returns the bit mask of the members whose responses count. A member is excluded if another response reports a later
+    /// incarnation of that member.
+    /// </summary>
     public readonly uint Counted(Votes votes, Rules? rules = null)
     {
         rules ??= Rules.Protocol;
@@ -34,7 +38,7 @@ internal struct Tally
             var own = _lives[i]![i];
             for (var j = 0; j < votes.Members; j++)
             {
-                // Equal vectors are one object (see Proposer.Interned), so the common case compares references.
+                // Equal crash vectors are interned (see CrashVectorInterner), so a reference comparison handles the common case.
                 if ((Answered >> j & 1) == 0 || ReferenceEquals(_lives[i], _lives[j]))
                     continue;
                 if (rules.IsOutdated(_lives[j]![i], own))
@@ -44,14 +48,13 @@ internal struct Tally
         return counted;
     }
 
-    /// <summary>True when the members that count are a quorum.</summary>
+    /// <summary>Returns true if the members whose responses count form a quorum.</summary>
     public readonly bool IsQuorum(Votes votes, Rules? rules = null) =>
         (rules ?? Rules.Protocol).IsQuorum(votes, Counted(votes, rules));
 
-    /// <summary>True when those of <paramref name="members"/> that count among themselves are a quorum.</summary>
+    /// <summary>Returns true if the counted responses from <paramref name="members"/> form a quorum.</summary>
     /// <remarks>
-    /// As in the model: staleness is judged within the set that is counted. A set that holds a version is a subset of the
-    /// answers, so it is first narrowed to members that count among all of them.
+    /// Outdated incarnations are detected using all responses, including those from members outside the given subset.
     /// </remarks>
     public readonly bool IsQuorum(Votes votes, uint members, Rules? rules = null) =>
         (rules ?? Rules.Protocol).IsQuorum(votes, Counted(votes, rules) & members);

@@ -1,33 +1,37 @@
-// Acceptor.cs - one replica's side of protocol.md section 4: promises, records, refusals. Without I/O: what it writes goes to
-// the store, what it answers comes back, and Replica lets an answer go only after the store is synced.
+// Implements the replica operations in docs/protocol.md without any I/O. Writes go to the store, and the Replica class releases
+// each response only after the store has synced. The output is a deterministic function of the store and the request.
 //
-// INPUTS   requests of coordinators, checked by the codec (shards and members in range). Each may come late, twice or never.
-// OUTPUTS  one answer item per item asked. Same store, same input: same output.
-// WATCH    a replica that lost its memory must not be given requests at all before it has recovered (section 7).
+// Requests come from coordinators and may be delayed, duplicated or lost. The codec has already checked that shards and members
+// are in range.
+//
+// A replica that has lost its state must not receive any request until it has recovered.
 namespace Firecloud.Protocol;
 
-/// <summary>Decides what one replica answers.</summary>
-/// <param name="store">What it keeps.</param>
-/// <param name="self">Its member index.</param>
-/// <param name="epoch">The epoch of its configuration.</param>
+/// <summary>The acceptor role of a replica, which makes promises, accepts records and rejects outdated ballots.</summary>
+/// <param name="store">The replica's record store.</param>
+/// <param name="self">The replica's member index.</param>
+/// <param name="epoch">The epoch of the replica's configuration.</param>
 internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
 {
     /// <summary>
-    /// Bytes of a value up to which another member's Read is answered with it. That member's own replica has it too, mostly.
+    /// Gets the maximum size in bytes of a value that is returned for another member's Read. Larger values are omitted, because
+    /// the requester can usually read them from its own replica.
     /// </summary>
     internal int MostReadElsewhere { get; init; } = 4096;
 
     internal Rules Rules { get; init; } = Rules.Protocol;
 
-    /// <summary>Takes a record that is only heard of: <see cref="CatchUp.Hear"/>.</summary>
+    /// <summary>Gets the callback that stores a record received through read repair. See <see cref="CatchUp.Hear"/>.</summary>
     internal Func<Key, Record, bool>? Hear { get; init; }
 
-    /// <summary>Told of each record that was accepted and is new here: <see cref="ChangeLog.Add"/>.</summary>
+    /// <summary>Gets the callback that is invoked for each newly accepted record. See <see cref="ChangeLog.Add"/>.</summary>
     internal Action<Key, EntryVersion>? Accepted { get; init; }
 
-    /// <summary>Parts a batch: answers that rest on synced state only need not wait behind a sync.</summary>
-    /// <param name="request">The batch.</param>
-    /// <returns>What may be answered at once, and what only after a sync; null for none.</returns>
+    /// <summary>Splits a batch, so that operations that depend only on synced state do not wait for the next sync.</summary>
+    /// <param name="request">The batch of replica operations.</param>
+    /// <returns>
+    /// The operations that can be completed immediately and the operations that must wait for a sync. An empty part is null.
+    /// </returns>
     public (ReplicaRequest? AtOnce, ReplicaRequest? AfterSync) Part(ReplicaRequest request)
     {
         var items = request.Items;
@@ -59,12 +63,12 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             _ => false,
         };
 
-    /// <summary>Handles one batch.</summary>
-    /// <param name="request">The batch.</param>
-    /// <returns>One answer, to be sent once the store is synced; null for a request of another epoch.</returns>
+    /// <summary>Executes a batch of replica operations.</summary>
+    /// <param name="request">The batch of replica operations.</param>
+    /// <returns>The response to send after the store has synced, or null if the request belongs to another epoch.</returns>
     public ReplicaAnswer? Handle(ReplicaRequest request)
     {
-        // A count never mixes epochs (section 9). With one fixed configuration another epoch is another cluster's mistake.
+        // Requests from another epoch are ignored, because a quorum must never combine responses from different epochs.
         if (!Rules.SameEpoch(request.Epoch, epoch))
             return null;
         var items = new List<ReplicaAnswerItem>(request.Items.Count);
@@ -106,7 +110,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
             return new ReplicaAnswerItem(ReplicaVerdict.TooOld, item.Round);
         if (Rules.IsBelow(item.Ballot, own))
             return Refused(item, own.Version.Ballot);
-        // The same version again clears the mark "heard": now it was accepted.
+        // An Accept for a version that is stored as unaccepted (copied by recovery or repair) marks that version as accepted.
         var keeps = own.Version < record.Version || (own.Version == record.Version && own.Heard);
         if (keeps)
         {
@@ -116,7 +120,7 @@ internal sealed class Acceptor(IRecordStore store, int self, uint epoch)
         return Ok(item);
     }
 
-    // Exactly that version, or nothing: section 8.
+    // Purges the tombstone only if the stored version matches exactly. See tombstone purging in docs/protocol.md.
     private void Drop(in ReplicaItem item)
     {
         var version = item.Record!.Version;

@@ -1,21 +1,22 @@
-// CatchUp.cs - a replica that missed writes takes them from another (protocol.md section 8): hash trees show which keys differ,
-// in four questions: shards, leaves, versions, records. It only takes; the other side compares by itself.
+// Copies missed writes from other replicas (see anti-entropy in docs/protocol.md). Merkle trees identify the differing keys by
+// narrowing down from shards to leaves, versions and records. A replica only pulls records, because every other replica runs its
+// own comparisons.
 //
-// One member at a time, round robin: at once again while it brings something, else after a pause. Every answer is bounded, so
-// catching up neither floods a link nor holds up votes for long.
+// The replica compares with one member at a time in round-robin order. It repeats the comparison soon if records were copied, and
+// otherwise pauses. Every response is bounded in size, so that anti-entropy neither floods a link nor delays voting for long.
+// Messages may be delayed, duplicated or lost.
 //
-// INPUTS   the other replicas' questions and answers; each may come late, twice or never. OnTick begins comparisons.
-// OUTPUTS  Outbox, TooOld, what it writes to the store, and what status shows.
-// WATCH    what is taken is heard; what lies at or below `dropped` and is not held is refused and reported to the owner.
+// Copied records are stored as unaccepted. A record for a missing key is rejected and reported to the shard owner if its version
+// is at or below the purge watermark.
 namespace Firecloud.Protocol;
 
-/// <summary>Pace and bounds of catching up.</summary>
-/// <param name="PauseMs">Between two comparisons that found nothing to take.</param>
-/// <param name="BusyPauseMs">Between two comparisons while they bring something.</param>
-/// <param name="MessageSize">About how many bytes go into one answer.</param>
+/// <summary>The timing and size limits of anti-entropy.</summary>
+/// <param name="PauseMs">The pause after a comparison that found no records to copy, in milliseconds.</param>
+/// <param name="BusyPauseMs">The pause after a comparison that copied records, in milliseconds.</param>
+/// <param name="MessageSize">The approximate maximum size of one response, in bytes.</param>
 internal sealed record CatchUpLimits(int PauseMs, int BusyPauseMs, int MessageSize);
 
-/// <summary>Compares and takes, for one replica.</summary>
+/// <summary>Compares the local replica with other replicas and copies the records that it lacks.</summary>
 internal sealed class CatchUp(
     Configuration configuration,
     int self,
@@ -24,15 +25,17 @@ internal sealed class CatchUp(
     Rules? rules = null
 )
 {
-    private const int MaxShards = 16; // leaves of so many shards in one answer: 8 KiB
-    private const int MaxLeaves = 1024; // asked for at once
-    private const int MaxLeafBytes = 1 << 20; // of one leaf in one answer: 10,000 keys or more, and well below the longest frame
-    private const int BytesPerVersion = 48; // beside the key
+    // The maximum number of shards whose leaf hashes are sent in one response (8 KiB in total).
+    private const int MaxShards = 16;
+    private const int MaxLeaves = 1024; // The maximum number of tree leaves in one request.
+    // The limit for one tree leaf in one response. It holds about 10,000 keys or more and is well below the maximum frame size.
+    private const int MaxLeafBytes = 1 << 20;
+    private const int BytesPerVersion = 48; // The estimated size of one version entry, excluding the key.
     private const long PatienceMs = 1000;
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
 
-    // Leaves that did not fit into one answer: the last key sent
+    // The last key sent for each tree leaf that did not fit into one response.
     private readonly Dictionary<(int Member, int Shard, int Leaf), Key> _parts = [];
     private readonly int[] _differing = new int[configuration.Members.Count];
     private readonly long[] _behind = new long[configuration.Members.Count];
@@ -44,33 +47,48 @@ internal sealed class CatchUp(
     private long _nextMs;
     private long _begunMs;
 
-    /// <summary>Called for each record that anti-entropy or read repair stores. See <see cref="ChangeLog.Add"/>.</summary>
+    /// <summary>
+    /// Gets the callback that is invoked for each record that anti-entropy or read repair stores. See
+    /// <see cref="ChangeLog.Add"/>.
+    /// </summary>
     public Action<Key, EntryVersion>? Copied { get; init; }
 
-    /// <summary>What to send, to other members' replicas.</summary>
+    /// <summary>Gets the messages to send to the other members' replicas.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
 
     /// <summary>
-    /// Keys whose record another member has and this one may not take; the driver reports them and empties the list.
+    /// Gets the keys whose remote record was rejected because its version is not above the purge watermark. The caller reports
+    /// these keys to their owners and clears the list.
     /// </summary>
     public List<Key> TooOld { get; } = [];
 
-    /// <summary>By member: shards that differed when last compared; -1 before the first comparison.</summary>
+    /// <summary>
+    /// Gets the number of shards that differed in the last comparison with each member. An entry is 0 before the first
+    /// comparison.
+    /// </summary>
     public IReadOnlyList<int> Differing => _differing;
 
-    /// <summary>Records that this replica lacked at the last comparison with any member.</summary>
+    /// <summary>Gets the largest number of records that this replica lacked in its last comparison with any member.</summary>
     public long Behind => _behind.Max();
 
-    /// <summary>Records taken so far.</summary>
+    /// <summary>Gets the total number of records copied from other replicas.</summary>
     public long Taken { get; private set; }
 
-    /// <summary>Keys that had one version and two values on two replicas: must never be, and is said loudly.</summary>
+    /// <summary>
+    /// Gets the number of times that two replicas had different values for the same version of a key. A non-zero count indicates
+    /// corruption or a bug.
+    /// </summary>
     public long Divergent { get; private set; }
 
-    /// <summary>The last key that diverged, for the log.</summary>
+    /// <summary>
+    /// Gets the most recent key for which two replicas had different values under the same version, for logging.
+    /// </summary>
     public Key LastDivergent { get; private set; }
 
-    /// <summary>Members with a memory that can be reached. One that is back is compared with at once.</summary>
+    /// <summary>
+    /// Sets the bit mask of the reachable members that have a complete store. A newly reachable member triggers a comparison
+    /// immediately.
+    /// </summary>
     public void SetReachable(uint members)
     {
         members &= ~(1u << self);
@@ -90,7 +108,7 @@ internal sealed class CatchUp(
             Begin(NextMember());
     }
 
-    // ---- The side that answers ----
+    // ---- Handling requests from other replicas ----
 
     public TreeAnswer OnQuestion(TreeQuestion question)
     {
@@ -100,7 +118,7 @@ internal sealed class CatchUp(
             if (HashTree.ShardHash(store, shard) != question.Hashes[shard])
                 differing.Add(shard);
         }
-        // Another part of them each time, so that one that can't be mended does not hold up the rest.
+        // Each response starts at a different shard, so that a shard that cannot be repaired does not block the others.
         var start = differing.Count <= MaxShards ? 0 : (int)(question.Nonce % (ulong)differing.Count);
         var some = Enumerable
             .Range(0, Math.Min(MaxShards, differing.Count))
@@ -121,8 +139,8 @@ internal sealed class CatchUp(
         return new VersionsAnswer(self, question.Nonce, versions);
     }
 
-    // Whoever writes can fill one leaf with keys of his making. Then it is told part by part, the next one when it is asked for
-    // again.
+    // A client can craft keys that all hash to one tree leaf. Such a leaf is sent in parts, and each request for the leaf returns
+    // the next part.
     private int Tell(int to, int shard, int leaf, List<KeyVersion> versions)
     {
         _parts.Remove((to, shard, leaf), out var last);
@@ -158,7 +176,7 @@ internal sealed class CatchUp(
         return new RecordsAnswer(self, question.Nonce, records);
     }
 
-    // ---- The side that takes ----
+    // ---- Pulling records from other replicas ----
 
     public void OnAnswer(TreeAnswer answer)
     {
@@ -166,7 +184,7 @@ internal sealed class CatchUp(
             return;
         _differing[answer.From] = answer.Differing;
         var leaves = answer.Shards.SelectMany(Differences).Take(MaxLeaves).ToArray();
-        // Another one first each time: what is told of it may leave no room for the others.
+        // Each request starts at a different leaf, because one large leaf can fill the whole response.
         if (leaves.Length > 1)
             leaves = [.. leaves[(int)(_nonce % (ulong)leaves.Length)..], .. leaves[..(int)(_nonce % (ulong)leaves.Length)]];
         if (leaves.Length == 0)
@@ -216,9 +234,10 @@ internal sealed class CatchUp(
     }
 
     /// <summary>
-    /// Takes a record in another way than by an Accept: newer than the own one, and not below what was dropped.
+    /// Stores a record from anti-entropy or read repair as unaccepted. The record must be newer than the local record and, for a
+    /// missing key, above the purge watermark.
     /// </summary>
-    /// <returns>True when it was taken.</returns>
+    /// <returns>True if the record was stored.</returns>
     public bool Hear(Key key, Record record)
     {
         var shard = key.Shard(configuration.Shards);
@@ -251,7 +270,7 @@ internal sealed class CatchUp(
 
     private void End(int pauseMs)
     {
-        // Who brought something is asked again first.
+        // A member that supplied records is selected again for the next comparison.
         if (pauseMs == limits.BusyPauseMs)
             _last = (_with + configuration.Members.Count - 1) % configuration.Members.Count;
         _with = -1;

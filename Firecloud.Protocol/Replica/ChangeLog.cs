@@ -1,50 +1,56 @@
-// ChangeLog.cs - the keys for which one replica has recently stored a new version, in order. Nodes that have watchers follow
-// the logs of all members (protocol.md section 12).
+// An ordered log of the keys for which a replica has recently stored a new version. Nodes that have watchers poll the logs of all
+// members (see watches in docs/protocol.md).
 //
-// WHY       Every member receives each version, by an Accept or by anti-entropy. The logs therefore do not depend on which
-//           node owns the key or which node fails.
-// WATCH     an entry says nothing about what is decided. It is told once it is synced, like every answer of the replica.
+// Every member receives each version, either by an Accept or by anti-entropy. The logs therefore do not depend on which node owns
+// the key or which node fails.
+//
+// An entry does not imply that the write is chosen. Like every replica response, an entry is sent only after it has been synced.
 namespace Firecloud.Protocol;
 
-/// <summary>The bounds of a <see cref="ChangeLog"/>.</summary>
+/// <summary>The size limits of a <see cref="ChangeLog"/>.</summary>
 /// <param name="MaxEntries">
-/// The number of entries kept while a node follows the log. The default holds several seconds of writes at full load.
+/// The number of entries retained while a node polls the log. The default holds several seconds of writes at full load.
 /// </param>
 /// <param name="MaxPageBytes">The approximate size of one response. A response holds at least one entry.</param>
-/// <param name="LookBack">The number of entries kept while no node follows the log, and sent to a new follower.</param>
+/// <param name="LookBack">
+/// The number of entries retained while no node polls the log. A node that starts polling receives these entries first.
+/// </param>
 internal sealed record ChangeLogLimits(
     int MaxEntries = 64 * 1024,
     int MaxPageBytes = 32 * 1024,
     int LookBack = ChangeLog.LookBack
 );
 
-/// <summary>A bounded log in memory. It begins anew, under another number, with each start of the replica.</summary>
-/// <param name="random">For its number.</param>
+/// <summary>
+/// A bounded in-memory log of stored versions. Each start of the replica creates an empty log with a new random ID.
+/// </summary>
+/// <param name="random">The random source for the log ID.</param>
 /// <param name="self">The replica's member index.</param>
-/// <param name="limits">The bounds of the log and of its pages.</param>
-/// <param name="rules">The protocol's, but in tests.</param>
+/// <param name="limits">The size limits of the log and of its responses.</param>
+/// <param name="rules">The protocol rules, which tests can override.</param>
 internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits, Rules rules)
 {
     /// <summary>
-    /// So many entries are kept also while nobody follows: who begins gets them, so that it knows what is under way.
+    /// The number of entries retained even when no node polls the log. A node that starts polling receives them, so that it
+    /// learns about writes that are still in flight.
     /// </summary>
     public const int LookBack = 4096;
 
-    private const int EachChange = 24; // bytes of a version
-    private const long AnswerAfterMs = 1500; // half of what who follows waits
+    private const int EachChange = 24; // The estimated size of one entry in bytes, excluding the key.
+    private const long AnswerAfterMs = 1500; // This is half of the polling node's response timeout.
     private const long FollowedForMs = 60_000;
 
     private readonly Ring<Change> _changes = new();
     private readonly ChangesQuestion?[] _waiting = new ChangesQuestion?[Votes.MaxMembers];
     private readonly long[] _askedMs = new long[Votes.MaxMembers];
-    private int _waits; // questions in _waiting
+    private int _waits; // The number of non-null entries in _pendingRequests.
     private long _beganMs = -1;
     private long _nowMs;
     private long _followedMs = -FollowedForMs;
 
     private ulong Number => field != 0 ? field : field = (ulong)random.NextInt64(1, long.MaxValue);
 
-    /// <summary>Somebody waits for what is there.</summary>
+    /// <summary>Gets a value indicating whether a pending poll request is ready for a response.</summary>
     public bool HasAnswers { get; private set; }
 
     /// <summary>Logs a version that the replica has accepted or has copied from another member.</summary>
@@ -57,7 +63,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
         HasAnswers |= _waits > 0;
     }
 
-    /// <summary>A member follows, or goes on. Only its last question counts.</summary>
+    /// <summary>Registers a member's poll request, which replaces any pending request from that member.</summary>
     public void OnQuestion(ChangesQuestion question)
     {
         if (_waiting[question.From] is null)
@@ -67,7 +73,7 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
         HasAnswers |= IsDue(question);
     }
 
-    /// <summary>Time passes.</summary>
+    /// <summary>Advances the clock and checks whether a pending poll request is due for a response.</summary>
     public void OnTick(long nowMs)
     {
         if (_beganMs < 0)
@@ -76,14 +82,16 @@ internal sealed class ChangeLog(Random random, int self, ChangeLogLimits limits,
         HasAnswers |= Array.Exists(_waiting, q => q is not null && IsDue(q));
     }
 
-    /// <summary>The members of another epoch ask anew.</summary>
+    /// <summary>
+    /// Discards all pending poll requests after an epoch change. The members send new requests in the new epoch.
+    /// </summary>
     public void Forget()
     {
         Array.Clear(_waiting);
         (_waits, HasAnswers) = (0, false);
     }
 
-    /// <summary>Answers whoever waits and can be told something.</summary>
+    /// <summary>Adds a response to the outbox for every pending poll request that is due.</summary>
     public void AnswerTo(ReplicaOutbox outbox, uint epoch)
     {
         HasAnswers = false;

@@ -1,15 +1,16 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Finds values that expired a while ago and are still held, because nobody asked for them: their owners take them away (section
-/// 11).
+/// Finds expired values that are still stored because no client has accessed them. The replica reports their keys to the shard
+/// owners, which delete the values.
 /// </summary>
-/// <param name="store">The replica's store.</param>
-/// <param name="most">How many to look at in one go.</param>
+/// <param name="store">The replica's record store.</param>
+/// <param name="most">The maximum number of keys to return from one scan.</param>
 internal sealed class Expiries(IRecordStore store, int most)
 {
     /// <summary>
-    /// Milliseconds after its expiry that a value is reported: who asks for it first, and clocks that differ, need no report.
+    /// The delay between a value's expiration and its report, in milliseconds. The delay avoids reports for values that a client
+    /// accesses first, and it tolerates small clock differences.
     /// </summary>
     public const long GraceMs = 1000;
 
@@ -17,10 +18,12 @@ internal sealed class Expiries(IRecordStore store, int most)
 
     private long _nextMs;
 
-    /// <summary>Keys to report.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
-    /// <param name="wallMs">This replica's wall clock, in milliseconds since 1970. Begins a look only; the owner's clock
-    /// judges.</param>
+    /// <summary>Returns the expired keys to report to their owners, or an empty list if the next scan is not due yet.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="wallMs">
+    /// The replica's wall-clock time, in milliseconds since the Unix epoch. It only selects candidates, because the owner's clock
+    /// decides whether a value has expired.
+    /// </param>
     public IReadOnlyList<Key> Look(long nowMs, long wallMs)
     {
         if (nowMs < _nextMs)

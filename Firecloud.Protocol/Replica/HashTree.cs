@@ -3,38 +3,36 @@ using System.IO.Hashing;
 
 namespace Firecloud.Protocol;
 
-/// <summary>
-/// A two-level hash tree over one shard's records: shard, leaves, keys (Merkle 1987, as in Dynamo's anti-entropy).
-/// </summary>
+/// <summary>A two-level Merkle tree over the records of one shard, used for anti-entropy as in Dynamo (Merkle 1987).</summary>
 /// <remarks>
-/// A leaf's hash is the sum of its records' digests, modulo 2^64: a record is added or taken away in constant time, in any order.
-/// It finds accidents, not forgers: members trust each other.
+/// The hash of a leaf is the sum of its records' digests modulo 2^64, so that records can be added or removed in constant time
+/// and in any order. The hash detects accidental differences only. It does not resist forgery, because members trust each other.
 /// </remarks>
 internal sealed class HashTree
 {
-    /// <summary>Leaves of a shard.</summary>
+    /// <summary>The number of tree leaves per shard.</summary>
     public const int Leaves = 64;
 
     private readonly ulong[] _leaves = new ulong[Leaves];
 
-    /// <summary>The hash of one leaf.</summary>
-    /// <param name="leaf">0 to <see cref="Leaves"/> - 1.</param>
+    /// <summary>Gets the hash of a leaf.</summary>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="Leaves"/> - 1.</param>
     public ulong this[int leaf] => _leaves[leaf];
 
-    /// <summary>A record took the place of another.</summary>
-    /// <param name="leaf">The leaf of the key.</param>
-    /// <param name="before">The digest of the record before; 0 where there was none.</param>
-    /// <param name="after">The digest of the record now; 0 where it was dropped.</param>
+    /// <summary>Updates the hash of a leaf after a record was added, replaced or removed.</summary>
+    /// <param name="leaf">The index of the leaf that contains the key.</param>
+    /// <param name="before">The digest of the previous record, or 0 if the key had no record.</param>
+    /// <param name="after">The digest of the new record, or 0 if the record was removed.</param>
     public void Replace(int leaf, ulong before, ulong after) => _leaves[leaf] += unchecked(after - before);
 
-    /// <summary>Sets a leaf's hash to what a durable store has kept of it.</summary>
-    /// <param name="leaf">0 to <see cref="Leaves"/> - 1.</param>
-    /// <param name="hash">The hash as it was read from this tree.</param>
+    /// <summary>Sets the hash of a leaf to the value that a durable store has persisted.</summary>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="Leaves"/> - 1.</param>
+    /// <param name="hash">The persisted hash of the leaf.</param>
     internal void Restore(int leaf, ulong hash) => _leaves[leaf] = hash;
 
-    /// <summary>One hash for a whole shard.</summary>
-    /// <param name="store">The replica's store.</param>
-    /// <param name="shard">The shard.</param>
+    /// <summary>Computes the root hash of a shard from its leaf hashes.</summary>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="shard">The shard index.</param>
     public static ulong ShardHash(IRecordStore store, int shard)
     {
         var hash = 0UL;
@@ -43,12 +41,12 @@ internal sealed class HashTree
         return hash;
     }
 
-    /// <summary>A record's part of its leaf's hash: never 0.</summary>
-    /// <param name="key">The key.</param>
+    /// <summary>Computes the digest that a record contributes to the hash of its leaf. The digest is never 0.</summary>
+    /// <param name="key">The record's key.</param>
     /// <param name="version">The record's version.</param>
-    /// <param name="value">Its value; empty in a tombstone.</param>
-    /// <param name="isTombstone">It has none.</param>
-    /// <param name="expiresAt">As the record says it, also in a tombstone.</param>
+    /// <param name="value">The record's value, which is empty for a tombstone.</param>
+    /// <param name="isTombstone">True if the record is a tombstone.</param>
+    /// <param name="expiresAt">The expiration field of the record, which is also hashed for a tombstone.</param>
     internal static ulong DigestOf(Key key, EntryVersion version, ReadOnlySpan<byte> value, bool isTombstone, long expiresAt)
     {
         Span<byte> fixedPart = stackalloc byte[56];

@@ -1,125 +1,137 @@
 namespace Firecloud.Protocol;
 
-/// <summary>What one replica keeps (protocol.md section 3). Used by one thread at a time.</summary>
+/// <summary>
+/// The state of one replica, as described under replica state in docs/protocol.md. Implementations are not thread-safe.
+/// </summary>
 /// <remarks>
-/// Reads see everything that was written, synced or not. <see cref="Replica"/> lets no answer go that rests on what is not
-/// synced. Opening, syncing and closing a store is its owner's: <c>Storage/IOpenStore</c>.
+/// Reads see all earlier writes, whether synced or not. <see cref="Replica"/> withholds every response that depends on unsynced
+/// state. The store's owner opens, syncs and closes it through <c>IOpenStore</c>.
 /// </remarks>
 internal interface IRecordStore
 {
-    /// <summary>Whose memory this is. Kept like everything else: durable with the next sync.</summary>
+    /// <summary>Gets or sets the identity of the store. A change becomes durable with the next sync.</summary>
     StoreIdentity Identity { get; set; }
 
     /// <summary>
-    /// The newest configuration that was decided after the cluster's first one; null while there is none. Durable with the
-    /// next sync.
+    /// Gets or sets the latest committed configuration record, or null if the initial configuration has never changed. A change
+    /// becomes durable with the next sync.
     /// </summary>
     ConfigurationRecord? Configuration { get; set; }
 
-    /// <summary>How often each member is known to have lost its memory. Read from any thread.</summary>
+    /// <summary>
+    /// Gets or sets the crash vector, which holds the latest known incarnation number of each member. The getter is thread-safe.
+    /// </summary>
     Lives Lives { get; set; }
 
-    /// <summary>True when something was written since the last sync began.</summary>
+    /// <summary>Gets a value indicating whether anything was written since the last sync started.</summary>
     bool IsDirty { get; }
 
-    /// <summary>A key's record, or <see cref="StoredRecord.None"/>.</summary>
-    /// <param name="shard">The key's shard.</param>
-    /// <param name="key">The key.</param>
+    /// <summary>Returns the record of a key, or <see cref="StoredRecord.None"/> if the key has no record.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to look up.</param>
     StoredRecord Get(int shard, Key key);
 
-    /// <summary>A key's record for who needs no value: no object is made of the record.</summary>
-    /// <param name="shard">The key's shard.</param>
-    /// <param name="key">The key.</param>
+    /// <summary>Returns the metadata of a key's record without allocating the record or its value.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to look up.</param>
     RecordFacts GetFacts(int shard, Key key);
 
-    /// <summary>
-    /// Keeps a record in the place of what is held of its key, or removes a tombstone that every member has accepted (section 8).
-    /// </summary>
-    /// <param name="shard">The key's shard.</param>
-    /// <param name="key">The key.</param>
+    /// <summary>Replaces the record of a key, or purges a tombstone that every member has accepted.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to write.</param>
     /// <param name="before">
-    /// What <see cref="GetFacts"/> says of the key: whoever writes has looked, so nothing is read again.
+    /// The key's current metadata from <see cref="GetFacts"/>. The caller passes it in so that the store does not read it again.
     /// </param>
     /// <param name="after">
-    /// The record. Its ballot is promised already: no record lies above its shard's promise (section 3).
-    /// <see cref="StoredRecord.None"/> removes.
+    /// The new record, or <see cref="StoredRecord.None"/> to purge a tombstone. The record's ballot must not exceed the shard's
+    /// promised ballot.
     /// </param>
     /// <exception cref="InvariantViolationException">
-    /// The record's ballot is above <see cref="GetPromised"/>, or a value would be removed.
+    /// The record's ballot is higher than <see cref="GetPromised"/>, or the call would remove a record that is not a tombstone.
     /// </exception>
     void Replace(int shard, Key key, in RecordFacts before, in StoredRecord after);
 
-    /// <summary>The highest ballot seen in a Lookup, Accept or Confirm, or of a record that was heard of.</summary>
-    /// <param name="shard">The shard.</param>
+    /// <summary>
+    /// Returns the shard's promised ballot, which is the highest ballot seen in a Prepare, Accept or Confirm request or in a
+    /// copied record.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
     Ballot GetPromised(int shard);
 
-    /// <summary>Keeps a promise.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="ballot">Never lower than the one kept.</param>
+    /// <summary>Sets the promised ballot of a shard.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="ballot">The new promised ballot, which must not be lower than the current one.</param>
     void SetPromised(int shard, Ballot ballot);
 
-    /// <summary>Keeps a promise where it is higher than the one kept.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="ballot">Any ballot; a lower one changes nothing.</param>
+    /// <summary>Raises the promised ballot of a shard if <paramref name="ballot"/> is higher.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="ballot">The ballot to promise. A ballot below the current promise has no effect.</param>
     void RaisePromised(int shard, Ballot ballot)
     {
         if (ballot > GetPromised(shard))
             SetPromised(shard, ballot);
     }
 
-    /// <summary>The highest version of a tombstone ever dropped.</summary>
-    /// <param name="shard">The shard.</param>
+    /// <summary>Returns the shard's purge watermark, which is the highest version of any tombstone that was purged.</summary>
+    /// <param name="shard">The shard index.</param>
     EntryVersion GetDropped(int shard);
 
-    /// <summary>Raises the dropped version; a lower one changes nothing.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="version">The version of a dropped tombstone.</param>
+    /// <summary>Raises the purge watermark of a shard. A version below the current watermark has no effect.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="version">The version of a purged tombstone.</param>
     void RaiseDropped(int shard, EntryVersion version);
 
-    /// <summary>Removes a key with whatever it holds: only while the store is being filled (section 7).</summary>
-    /// <param name="shard">The key's shard.</param>
-    /// <param name="key">The key.</param>
+    /// <summary>
+    /// Removes a key's record, even if it holds a value. This is allowed only while the store is being filled by a recovery.
+    /// </summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to remove.</param>
     void Forget(int shard, Key key);
 
-    /// <summary>The keys of a shard as they are now, leaf by leaf.</summary>
-    /// <param name="shard">The shard.</param>
+    /// <summary>Returns a snapshot of the keys of a shard, ordered by Merkle tree leaf.</summary>
+    /// <param name="shard">The shard index.</param>
     IReadOnlyList<Key> Keys(int shard);
 
-    /// <summary>The keys of one leaf of a shard's hash tree as they are now.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="leaf">0 to <see cref="HashTree.Leaves"/> - 1.</param>
+    /// <summary>Returns a snapshot of the keys in one leaf of a shard's Merkle tree.</summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="HashTree.Leaves"/> - 1.</param>
     IReadOnlyList<Key> Keys(int shard, int leaf);
 
     /// <summary>
-    /// The next keys of a leaf, in the order of their bytes. It costs no more where the leaf has many: whoever likes can fill
-    /// one.
+    /// Returns one page of the keys in a Merkle tree leaf, in byte order. The cost must not depend on the size of the leaf,
+    /// because a client can craft many keys that hash to one leaf.
     /// </summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="leaf">0 to <see cref="HashTree.Leaves"/> - 1.</param>
-    /// <param name="after">Keys behind this one; null: from the first on.</param>
-    /// <param name="most">At most so many.</param>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="HashTree.Leaves"/> - 1.</param>
+    /// <param name="after">The key after which the page starts, or null to start at the first key.</param>
+    /// <param name="most">The maximum number of keys to return.</param>
     IReadOnlyList<Key> Keys(int shard, int leaf, Key? after, int most);
 
-    /// <summary>The hash over all records of a leaf: equal where two replicas hold the same keys, versions and values.</summary>
-    /// <param name="shard">The shard.</param>
-    /// <param name="leaf">0 to <see cref="HashTree.Leaves"/> - 1.</param>
+    /// <summary>
+    /// Returns the hash of all records in a Merkle tree leaf. Replicas with the same keys, versions and values have the same
+    /// hash.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
+    /// <param name="leaf">The leaf index, from 0 to <see cref="HashTree.Leaves"/> - 1.</param>
     ulong LeafHash(int shard, int leaf);
 
-    /// <summary>Some keys held as deleted, to be tidied away: see <c>Proposer.Refresh</c>.</summary>
-    /// <param name="most">At most so many.</param>
+    /// <summary>Returns a sample of the stored tombstones as candidates for purging. See <c>Proposer.Refresh</c>.</summary>
+    /// <param name="most">The maximum number of tombstones to return.</param>
     IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> Tombstones(int most);
 
-    /// <summary>Some keys whose value expired by then: see <c>Proposer.Expire</c>.</summary>
-    /// <param name="untilMs">The time, in milliseconds since 1970.</param>
-    /// <param name="most">At most so many.</param>
+    /// <summary>Returns a sample of the keys whose values have expired by the given time. See <c>Proposer.Expire</c>.</summary>
+    /// <param name="untilMs">The cutoff time, in milliseconds since the Unix epoch.</param>
+    /// <param name="most">The maximum number of keys to return.</param>
     IReadOnlyList<Key> Expired(long untilMs, int most);
 
-    /// <summary>True when an answer that names only this key's record rests on nothing that is still to be synced.</summary>
-    /// <param name="shard">The key's shard.</param>
-    /// <param name="key">The key.</param>
+    /// <summary>Returns true if a response that contains only this key's record does not depend on any unsynced state.</summary>
+    /// <param name="shard">The shard that contains the key.</param>
+    /// <param name="key">The key to check.</param>
     bool IsSynced(int shard, Key key);
 
-    /// <summary>True when an answer that names only what a shard has promised rests on nothing unsynced.</summary>
-    /// <param name="shard">The shard.</param>
+    /// <summary>
+    /// Returns true if a response that contains only the shard's promised ballot does not depend on any unsynced state.
+    /// </summary>
+    /// <param name="shard">The shard index.</param>
     bool IsPromiseSynced(int shard);
 }

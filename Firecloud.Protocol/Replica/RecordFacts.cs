@@ -1,17 +1,22 @@
 namespace Firecloud.Protocol;
 
-/// <summary>What a replica has to know of a record to put another in its place. Default: the key is not held.</summary>
-/// <param name="Version">Its version.</param>
-/// <param name="Digest">Its part of the hash tree.</param>
+/// <summary>
+/// The metadata that a replica needs in order to replace a record. The default value means that the key has no record.
+/// </summary>
+/// <param name="Version">The record's version.</param>
+/// <param name="Digest">The record's contribution to the hash of its Merkle tree leaf.</param>
 internal readonly record struct RecordFacts(EntryVersion Version, ulong Digest)
 {
-    /// <summary>When its value expires, in milliseconds since 1970; 0 for never.</summary>
+    /// <summary>Gets the expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</summary>
     public long Expires { get; init; }
 
-    /// <summary>Of its value, and of the value before where that is kept.</summary>
+    /// <summary>Gets the size in bytes of the value plus the retained previous value, if any.</summary>
     public int ValueBytes { get; init; }
 
-    /// <summary>See <see cref="StoredRecord.Heard"/>.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the record was copied by recovery or repair and has not been accepted. See
+    /// <see cref="StoredRecord.Heard"/>.
+    /// </summary>
     public bool Heard { get; init; }
 
     public bool IsTombstone { get; init; }

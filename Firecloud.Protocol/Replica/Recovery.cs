@@ -1,28 +1,36 @@
-// Recovery.cs - how a replica that lost its memory gets it back and votes again (protocol.md section 7).
+// Restores the state of a replica that has lost its store, so that the replica can vote again (see recovery in docs/protocol.md).
 //
-// 1. It asks the others which life of it they know, and waits for a quorum of them; its new life is the largest + 1.
-// 2. It announces that life. Who has noted it, synced, counts no vote of an earlier life any more, and sends its state.
-// 3. It takes the maximum of what a quorum of the others has, some shards at a time, and writes it as it comes (ShardMerge). Then
-//    it votes. Steps 1 and 2 are separate round trips: in one, two lives could get the same number.
+// 1. The replica requests its last known incarnation number from the other members. When a quorum has responded, it uses the
+// highest number plus one.
 //
-// INPUTS   the others' answers; each may come late, twice or never. OnTick asks again.
-// OUTPUTS  Outbox, and what it writes to the store. Until IsDone the replica answers nothing to coordinators.
-// MEMORY   what is asked for and what waits for other members is bounded by bytes. The driver sends the outbox after the next
-//          sync, so that no more is unsynced than what was asked for at one time.
-// WATCH    a member that loses its memory meanwhile takes with it what it has sent: then everything is taken anew.
+// 2. The replica registers the new incarnation. A member that has synced the registration no longer counts votes of earlier
+// incarnations, and starts to send its state.
+//
+// 3. The replica merges the state of a quorum of other members, a few shards at a time, keeping the newest version of everything.
+// It votes once all shards are complete.
+//
+// Steps 1 and 2 must be separate round trips, because two incarnations could otherwise get the same number. Responses may be
+// delayed, duplicated or lost, so OnTick retries requests. If a source member loses its own state during the recovery, its data
+// becomes invalid and the transfer restarts.
+//
+// The data that is requested or buffered is limited in bytes. The hosting actor sends the outbox only after the next sync, which
+// limits the unsynced data to one round of requests.
 namespace Firecloud.Protocol;
 
-/// <summary>One recovery of one replica.</summary>
+/// <summary>The state machine for one recovery attempt of a replica that has lost its state.</summary>
 internal sealed class Recovery
 {
     /// <summary>
-    /// Bytes of records that are asked for, or wait for other members. A leaf that is larger takes up to as much again.
+    /// The maximum size in bytes of the records that are requested or buffered. An oversized Merkle tree leaf can raise the usage
+    /// to twice this limit.
     /// </summary>
     public const long MostHeld = 8 << 20;
 
     private const long AskAgainAfterMs = 400;
-    private const long SilentAfterMs = 2000; // then others are asked; and an operator may have given up who is silent
-    private const int MostDoublings = 3; // of the time after which records are asked for again
+    // After this time without a response, other members are used instead, and a forced recovery stops waiting for the member.
+    private const long SilentAfterMs = 2000;
+    // The maximum number of times that the retry interval for state transfer requests is doubled.
+    private const int MostDoublings = 3;
     private const int ShardsAtOnce = 16;
 
     private readonly Configuration _configuration;
@@ -31,26 +39,32 @@ internal sealed class Recovery
     private readonly IRecordStore _store;
     private readonly Rules _rules;
     private readonly long _mostHeld;
-    private readonly Lives?[] _answered; // step 1, by member
-    private readonly long?[] _sources; // steps 2 and 3, by member: the life that its state is of
-    private readonly bool[] _hasSent; // by member: something of its state was taken
-    private readonly long[] _newsMs; // by member: when it last answered, or owed nothing
-    private readonly long[] _askedMs; // by member: when it was last asked again
-    private readonly int[] _repeats; // by member: how often records were asked for again
-    private readonly List<ShardMerge> _open = []; // in order
-    private Lives _known; // the latest life of every member that anybody named
-    private int _begun; // shards from 0
+    private readonly Lives?[] _answered; // The crash vector that each member returned for the incarnation request.
+    // For each member that serves as a source of state, the incarnation to which that state belongs.
+    private readonly long?[] _sources;
+    private readonly bool[] _hasSent; // For each member, true if any of its state has been merged.
+    // For each member, the last time at which it responded or had no request pending.
+    private readonly long[] _newsMs;
+    private readonly long[] _askedMs; // For each member, the time of the last retry.
+    private readonly int[] _repeats; // For each member, the number of retried state transfer requests.
+    private readonly List<ShardMerge> _open = []; // The shards that are being transferred, in ascending order.
+    private Lives _known; // The highest incarnation of each member that any response has reported.
+    private int _begun; // The number of shards whose transfer has started, which is also the index of the next shard.
     private ulong _questions;
-    private long _chunkBytes; // of a large one among the last ones
+    private long _chunkBytes; // The estimated chunk size, computed as a decaying maximum over recent chunks.
     private long _written;
     private long _nowMs;
 
-    /// <param name="configuration">The cluster.</param>
-    /// <param name="self">Whose recovery it is.</param>
-    /// <param name="random">For a number of its own: an answer to an earlier recovery of this node is not taken.</param>
-    /// <param name="store">Where it is written.</param>
-    /// <param name="rules">For tests; the protocol's where null.</param>
-    /// <param name="mostHeld">For tests: <see cref="MostHeld"/>.</param>
+    /// <param name="configuration">The cluster configuration.</param>
+    /// <param name="self">The member index of the recovering replica.</param>
+    /// <param name="random">
+    /// The random source for the nonce that distinguishes responses to this recovery from responses to earlier ones.
+    /// </param>
+    /// <param name="store">The store that receives the recovered state.</param>
+    /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+    /// <param name="mostHeld">
+    /// The buffer limit in bytes. Tests use a smaller value than the default, <see cref="MostHeld"/>.
+    /// </param>
     public Recovery(
         Configuration configuration,
         int self,
@@ -70,25 +84,27 @@ internal sealed class Recovery
         _chunkBytes = mostHeld / 8;
     }
 
-    /// <summary>What to send, to other members' replicas, when what was written is synced.</summary>
+    /// <summary>Gets the messages to send to the other members' replicas after the next sync.</summary>
     public List<(int Member, object Message)> Outbox { get; } = [];
 
-    /// <summary>The new life; 0 until step 2.</summary>
+    /// <summary>Gets the replica's new incarnation number, or 0 if it has not been determined yet.</summary>
     public long Life { get; private set; }
 
     public bool IsDone { get; private set; }
 
-    /// <summary>True after <see cref="Force"/>: data may be lost.</summary>
+    /// <summary>Gets a value indicating whether <see cref="Force"/> was called, in which case data may be lost.</summary>
     public bool Forced { get; private set; }
 
-    /// <summary>Records written so far.</summary>
+    /// <summary>Gets the number of records written to the store so far.</summary>
     public long RecordsTaken => _written + _open.Sum(s => s.Written);
 
-    /// <summary>About how many bytes of records wait for what other members have.</summary>
+    /// <summary>
+    /// Gets the approximate size in bytes of the records that are buffered until other members have sent the same tree leaves.
+    /// </summary>
     public long BytesHeld => _open.Sum(s => s.BytesHeld);
 
-    /// <summary>Begins.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
+    /// <summary>Starts the recovery by sending an incarnation request to every other member.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void Start(long nowMs)
     {
         _nowMs = nowMs;
@@ -96,7 +112,7 @@ internal sealed class Recovery
         AskAgain(_ => true);
     }
 
-    /// <summary>Time passes: asks again whoever has not answered.</summary>
+    /// <summary>Retries the requests that have timed out and advances the state transfer.</summary>
     public void OnTick(long nowMs)
     {
         _nowMs = nowMs;
@@ -104,7 +120,7 @@ internal sealed class Recovery
             return;
         for (var member = 0; member < _sources.Length; member++)
         {
-            // Who was asked again, and whose part others took over since, is still silent.
+            // A member that has not responded to a retry remains silent, even if other members have taken over its shards.
             var isSilent = _newsMs[member] < _askedMs[member];
             if (_sources[member] is not null && !isSilent && !_open.Exists(s => s.Parts[member].IsAsked))
                 _newsMs[member] = nowMs;
@@ -146,7 +162,7 @@ internal sealed class Recovery
 
     public void OnChunk(StateChunk chunk)
     {
-        // Also where it answers an earlier question: lives only grow.
+        // The crash vector of a response to an earlier request is still valid, because incarnation numbers only increase.
         if (IsDone || Life == 0 || chunk.From == _self)
             return;
         if (Hear(chunk.From, chunk.Lives))
@@ -158,7 +174,8 @@ internal sealed class Recovery
             return;
         if (chunk.Position == 0 && part.Position != 0)
         {
-            // It was started again: positions of another list of keys mean nothing, so this shard is begun anew.
+            // The sender has restarted and lost its key list, so the old position is meaningless and the shard is requested from
+            // the start.
             part = default;
         }
         else if (chunk.Position == part.Position && shard.Fits(chunk))
@@ -171,7 +188,10 @@ internal sealed class Recovery
         GoOn();
     }
 
-    /// <summary>The operator gives up whatever only the silent members know: goes on with those that answer.</summary>
+    /// <summary>
+    /// Continues the recovery with only the responding members, at the operator's request. Data that only the unresponsive
+    /// members hold is lost.
+    /// </summary>
     public void Force()
     {
         if (IsDone)
@@ -182,11 +202,13 @@ internal sealed class Recovery
         GoOn();
     }
 
-    /// <summary>Members that are not silent. Bit i is member i.</summary>
+    /// <summary>Gets a bit mask of the other members that have responded recently. Bit i represents member i.</summary>
     public uint Answering => Mask(i => _nowMs - _newsMs[i] < SilentAfterMs);
 
-    /// <summary>What it waits for, for people.</summary>
-    /// <param name="name">Names a member.</param>
+    /// <summary>
+    /// Returns a human-readable description of the progress and of the members that the recovery is waiting for.
+    /// </summary>
+    /// <param name="name">A function that returns the display name of a member index.</param>
     public string Progress(Func<int, string> name)
     {
         var ready = Mask(i => Life == 0 ? _answered[i] is not null : _sources[i] is not null);
@@ -195,11 +217,11 @@ internal sealed class Recovery
             ", ",
             Enumerable.Range(0, votes.Members).Where(i => i != _self && (ready >> i & 1) == 0).Select(name)
         );
-        var state = $"Recovering: {RecordsTaken} records taken, {_begun - _open.Count} of {_configuration.Shards} shards whole.";
+        var state = $"Recovering: {RecordsTaken} records copied, {_begun - _open.Count} of {_configuration.Shards} shards complete.";
         return Forced || votes.IsQuorum(ready)
             ? state
-            : $"{state} It needs the memory of others with {votes.Quorum} votes; silent or without memory: {silent}. "
-                + "Start them again, or give up what only they know: firecloud recover --force.";
+            : $"{state} Recovery needs the state of other members with {votes.Quorum} votes. Unresponsive or without state: {silent}. "
+                + "Restart those members, or discard the data that only they hold with 'firecloud recover --force'.";
     }
 
     private void BeginLife()
@@ -208,10 +230,14 @@ internal sealed class Recovery
         AskAgain(_ => true);
     }
 
-    // What a life of a member has sent counts no more once a later one is known: it may hold a value that was deleted, and
-    // dropped by all others. Nor does anything where a recovery that never ended had a later life than this one: a quorum has to
-    // note the life that votes, or the next recovery takes its number again, and answers of both count as of one. True when all
-    // begins anew.
+    // Merges a received crash vector and returns true if the state transfer must restart.
+    //
+    // The state that a member has sent becomes invalid once a later incarnation of that member is known, because it may contain a
+    // value that all other members have since deleted and purged.
+    //
+    // All received state becomes invalid if an abandoned recovery registered a higher incarnation than this one. A quorum must
+    // register the incarnation that votes, because the next recovery could otherwise reuse its number and make the two
+    // indistinguishable.
     private bool Hear(int from, Lives lives)
     {
         _newsMs[from] = _nowMs;
@@ -254,7 +280,8 @@ internal sealed class Recovery
         }
     }
 
-    // Each time later: were all shorter than what an answer takes, none would ever be the one that is waited for.
+    // The retry interval grows exponentially. If every interval were shorter than the response time, each response would be
+    // superseded by a retry before it arrived.
     private void AskForRecordsAgain(int member)
     {
         _repeats[member] = Math.Min(_repeats[member] + 1, MostDoublings);
@@ -262,7 +289,8 @@ internal sealed class Recovery
             Ask(member, shard);
     }
 
-    // Writes what is decided, then asks for more: of some shards at one time, as each question waits for a round trip and a sync.
+    // Writes the completed tree leaves and requests more data. Several shards are transferred concurrently, because each request
+    // waits for a round trip and a sync.
     private void GoOn()
     {
         do
@@ -279,8 +307,8 @@ internal sealed class Recovery
             AskForMore();
     }
 
-    // Who is ahead of the others waits where too much is held; the first shard's next leaf waits for nobody, or nothing would go
-    // on.
+    // When the buffer is full, no more data is requested from members that are ahead. The next leaf of the first shard is always
+    // requested, so that the recovery cannot stall.
     private void AskForMore()
     {
         var bytes = BytesHeld + _open.Sum(s => s.Parts.Count(p => p.IsAsked)) * _chunkBytes;
@@ -301,8 +329,8 @@ internal sealed class Recovery
         }
     }
 
-    // A quorum is enough, for each shard another one. Who was asked again and stays silent is not relied on; not at once, as
-    // others would have to send the shard from its begin.
+    // Selects a minimal quorum of senders, which rotates by shard to spread the load. A member that ignores retries is replaced
+    // only after a delay, because its replacement must send the shard from the start.
     private uint Senders(int shard)
     {
         var all = Mask(i => _sources[i] is not null);
@@ -318,8 +346,8 @@ internal sealed class Recovery
         return chosen;
     }
 
-    // Who is asked for a shard's begin makes a list of its keys, to which later positions belong: each list has a number of its
-    // own.
+    // A request for position 0 makes the sender create a new key list, to which later positions refer. Each such request
+    // therefore gets a new nonce.
     private void Ask(int member, ShardMerge shard)
     {
         ref var part = ref shard.Parts[member];

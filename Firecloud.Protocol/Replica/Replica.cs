@@ -1,19 +1,20 @@
-// Replica.cs - one replica: Acceptor (votes and records), Recovery when it has lost its memory, CatchUp when it missed writes,
-// StateServer for others that recover. It decides who is answered, what a full disk still takes, when the memory is whole, and
-// what waits for a sync. Product (Replica/ReplicaActor) and simulator (SimReplica) drive this class.
+// Combines the parts of a replica: the acceptor, recovery after a loss of state, anti-entropy for missed writes, and state
+// transfer to recovering members. The class decides which requests are served, which writes a full disk still accepts, when the
+// store is complete, and which responses must wait for a sync. It is hosted by ReplicaActor in production and by SimReplica in
+// the simulator.
 //
-// INPUTS   messages, ticks, the view of the cluster, the disk's room, ends of syncs. All are handled in the order in which they
-//          come.
-// OUTPUTS  HasOutput says that Flush has something. The driver calls Flush once per run of inputs: what came together is answered
-//          together, in one message for each coordinator. One sync at a time: what arrives during it goes with the next one.
-// WATCH    Flush is the place where answers wait for the sync. Only reads of what is synced already overtake it (Acceptor.Part).
+// Inputs are processed in arrival order. When HasOutput is true, the host calls Flush once per batch of inputs, so that the
+// responses are combined into one message per coordinator. Only one sync runs at a time, and writes that arrive during a sync are
+// included in the next one.
+//
+// Flush holds responses back until the sync completes. Only operations that depend solely on synced state bypass the sync.
 namespace Firecloud.Protocol;
 
-/// <summary>Stores and votes for one member.</summary>
+/// <summary>The replica of one member, which stores records and votes in quorums.</summary>
 internal sealed class Replica
 {
     private readonly int _self;
-    private Member _member; // as which it keeps records
+    private Member _member; // The member identity under which this replica stores records.
     private readonly IRecordStore _store;
     private readonly ReplicaLimits _limits;
     private readonly Random _random;
@@ -23,30 +24,33 @@ internal sealed class Replica
     private readonly ChangeLog _changes;
     private readonly ReplicaOutput _output = new();
 
-    // Of one epoch: with the next one they begin anew.
+    // The following fields belong to one epoch and are recreated when the epoch changes.
     private Configuration _configuration;
     private Acceptor _acceptor = null!;
     private CatchUp _catchUp = null!;
     private StateServer _stateServer = null!;
     private StateQueue _stateQueue = null!;
-    private ReplicaOutbox _atOnce = null!; // rests on nothing unsynced
-    private ReplicaOutbox _afterSync = null!; // waits for the next sync
+    private ReplicaOutbox _atOnce = null!; // The messages that do not depend on unsynced state.
+    private ReplicaOutbox _afterSync = null!; // The messages that must wait for the next sync.
 
     private ReplicaView _view = ReplicaView.None;
-    private ConfigurationRecord? _learned; // waits for the next sync
-    private ConfigurationRecord? _synced; // goes with the one under way
-    private bool _hasVoted; // since the start, so its address was known
+    private ConfigurationRecord? _learned; // A new configuration record that is waiting for the next sync.
+    private ConfigurationRecord? _synced; // The configuration record that the current sync is persisting.
+    // True if the replica has voted since it started, which proves that the cluster knew its address.
+    private bool _hasVoted;
     private bool _syncing;
-    private bool _wasAsked; // by a coordinator, since the last tick
+    private bool _wasAsked; // True if a coordinator has sent a request since the last tick.
     private long _nowMs;
 
-    /// <param name="configuration">The cluster.</param>
-    /// <param name="self">Its member index.</param>
-    /// <param name="store">What it keeps.</param>
-    /// <param name="limits">Pace and bounds.</param>
-    /// <param name="random">For numbers of recoveries.</param>
-    /// <param name="rules">For tests; the protocol's where null.</param>
-    /// <param name="address">Its own, where that may be another one than the cluster knows; else null.</param>
+    /// <param name="configuration">The cluster configuration.</param>
+    /// <param name="self">The replica's member index.</param>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="limits">The timing and size limits of the replica.</param>
+    /// <param name="random">The random source for recovery nonces and change log IDs.</param>
+    /// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
+    /// <param name="address">
+    /// The local node's address if it may differ from the address in the configuration, otherwise null.
+    /// </param>
     public Replica(
         Configuration configuration,
         int self,
@@ -66,42 +70,53 @@ internal sealed class Replica
         _member = address is null ? Place : address with { Since = Place.Since };
     }
 
-    /// <summary>What the disk has left, by the driver's last look.</summary>
+    /// <summary>Gets or sets the disk space status that the hosting actor last measured.</summary>
     public StoreRoom Room { get; set; } = StoreRoom.NoDisk;
 
-    /// <summary>Both: what the cluster thinks of this memory, and what is in it.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the replica may vote. The node must be in the voting state, and its store must be complete
+    /// and belong to the current occupant of the member slot.
+    /// </summary>
     public bool Votes =>
         _view.State == NodeState.Voting && _store.Identity.IsWhole && _rules.IsMemoryOf(_store.Identity, Place) && IsMember;
 
-    /// <summary>False when this member's place is another one's by now, or nobody's.</summary>
+    /// <summary>
+    /// Gets a value indicating whether this replica still occupies its member slot. False if the slot is vacant or was given to
+    /// another member.
+    /// </summary>
     public bool IsMember => Place == _member && Place != Member.Nobody;
 
-    /// <summary>Of the configuration that it works by.</summary>
+    /// <summary>Gets the epoch of the installed configuration.</summary>
     public uint Epoch => _configuration.Epoch;
 
-    /// <summary>Members that recover wait for what is here: ticks are to come often.</summary>
+    /// <summary>
+    /// Gets a value indicating whether state transfer requests from recovering members are queued. The hosting actor should then
+    /// tick more often.
+    /// </summary>
     public bool OwesState => _stateQueue.IsWaiting;
 
-    /// <summary>The recovery under way, for status and log; null where there is none.</summary>
+    /// <summary>
+    /// Gets the recovery in progress, for status reports and logging, or null if the replica is not recovering.
+    /// </summary>
     public Recovery? Recovery { get; private set; }
 
-    /// <summary>How it compares with the other members, for status and log.</summary>
+    /// <summary>Gets the anti-entropy state, for status reports and logging.</summary>
     public CatchUp CatchUp => _catchUp;
 
-    /// <summary>There is something to <see cref="Flush"/>.</summary>
+    /// <summary>Gets a value indicating whether <see cref="Flush"/> has messages to return or a sync to request.</summary>
     public bool HasOutput => !_atOnce.IsEmpty || (!_syncing && MustSync);
 
     private bool MustSync => !_afterSync.IsEmpty || IsFilling || _learned is not null || (_changes.HasAnswers && Votes);
 
     private Member Place => _self < _configuration.Members.Count ? _configuration.Members[_self] : Member.Nobody;
 
-    // What a recovery takes is more than should wait in memory for its end.
+    // A recovery syncs its writes as it goes, because the recovered data may not fit into memory.
     private bool IsFilling => Recovery is not null && _store.IsDirty;
 
-    /// <summary>A coordinator asks, the own one or another member's.</summary>
+    /// <summary>Handles a batch of operations from the local coordinator or from another member's coordinator.</summary>
     public void OnRequest(ReplicaRequest request)
     {
-        // Without its memory a replica has forgotten its promises: it answers nothing (protocol.md section 7).
+        // A replica that cannot vote must not respond, because it may have lost its promises. See recovery in docs/protocol.md.
         if (!Votes)
             return;
         _wasAsked = true;
@@ -112,8 +127,8 @@ internal sealed class Replica
         Answer(afterSync, _afterSync);
     }
 
-    /// <summary>Another member's coordinator or replica says something.</summary>
-    /// <returns>False for what is no message to a replica, or names this member as its sender.</returns>
+    /// <summary>Handles a message from another member's coordinator or replica.</summary>
+    /// <returns>False if the message is not a replica message or names this member as its sender.</returns>
     public bool TryHandle(object message)
     {
         var own = _self;
@@ -121,7 +136,8 @@ internal sealed class Replica
         {
             case ReplicaRequest m when m.From != own:
                 OnRequest(m);
-                return true; // most are: they touch nothing that is collected
+                // This is the common case, and it produces no recovery or anti-entropy output to collect.
+                return true;
             case LifeAnswer m when m.From != own:
                 Recovery?.OnAnswer(m);
                 break;
@@ -131,7 +147,7 @@ internal sealed class Replica
             case StateChunk m when m.From != own:
                 if (!Room.IsFull)
                     Recovery?.OnChunk(m);
-                break; // it asks again
+                break; // If the disk is full, the chunk is dropped and the recovery requests it again.
             case LifeQuestion m when m.From != own:
                 if (Votes)
                     Tell(m.From, _stateServer.OnQuestion(m));
@@ -175,12 +191,12 @@ internal sealed class Replica
         return true;
     }
 
-    /// <summary>A node where somebody watches keys asks what was accepted here: this one or another member's.</summary>
+    /// <summary>Handles a change log poll from a node that has watchers. The node can be the local node.</summary>
     public void OnChanges(ChangesQuestion question) => _changes.OnQuestion(question);
 
-    /// <summary>Somebody wants a page of what is here. The answer is a <see cref="ScanRead"/>.</summary>
-    /// <param name="question">From where.</param>
-    /// <param name="asker">Comes back with the answer.</param>
+    /// <summary>Handles a request for one page of a scan. The result is delivered as a <see cref="ScanRead"/> message.</summary>
+    /// <param name="question">The scan request, which specifies the start position.</param>
+    /// <param name="asker">An opaque reference to the requester, which is returned with the result.</param>
     public void OnScan(ScanQuestion question, object asker)
     {
         var page = Votes ? ScanServer.Read(_store, _configuration, _self, question, _limits.FrameSize) : null;
@@ -188,15 +204,17 @@ internal sealed class Replica
     }
 
     /// <summary>
-    /// A configuration that the cluster has decided. A newer one than is known here is adopted when it is synced; the driver
-    /// is told then (section 9).
+    /// Stores a committed configuration record if it is newer than the current one. The replica installs the record after the
+    /// next sync and then notifies the hosting actor.
     /// </summary>
     public void Learn(ConfigurationRecord record)
     {
-        // A store that begins anew knows nothing of the epoch that this replica is in, and old news may come late.
+        // The epoch is checked separately, because a newly created store has no configuration record and an old update may arrive
+        // late.
         if (!record.IsNewerThan(_store.Configuration) || record.Configuration.Epoch < Epoch)
             return;
-        // Who has never been a member waits until it is one, and who has another address now until the cluster knows it.
+        // A node that has never been a member, or whose address has changed, ignores configurations until one of them includes
+        // it.
         var isInvited = record.Configuration.Has(_member, _self);
         var hasMoved = !IsMember || (!_hasVoted && IsElsewhere(record.Configuration));
         if ((_store.Identity is { IsWhole: false, IsRecovering: false } || hasMoved) && !isInvited)
@@ -205,9 +223,9 @@ internal sealed class Replica
         _learned = record;
     }
 
-    /// <summary>The cluster has changed, or what it thinks of this memory.</summary>
-    /// <param name="view">What is known now.</param>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
+    /// <summary>Updates the replica's view of the cluster and of the local node's state.</summary>
+    /// <param name="view">The current view of the cluster.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public void SetView(ReplicaView view, long nowMs)
     {
         var voted = Votes;
@@ -219,7 +237,8 @@ internal sealed class Replica
         _stateServer.Forget(view.Voting);
         if (view.State == NodeState.Joining && !_store.Identity.IsWhole)
             Keep(new ClusterKept());
-        // Once is enough: the word that it is done may cross news of links that still call the memory lost.
+        // A complete store does not recover again, because a view that still reports the Recovering state may arrive after the
+        // recovery has finished.
         if (view.State == NodeState.LostMemory && Recovery is null && !_store.Identity.IsWhole)
         {
             _store.Identity = _store.Identity with { IsRecovering = true };
@@ -228,9 +247,11 @@ internal sealed class Replica
         Collect();
     }
 
-    /// <summary>Time passes.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
-    /// <param name="wallMs">This node's wall clock, in milliseconds since 1970.</param>
+    /// <summary>
+    /// Runs the replica's periodic work, such as retries, anti-entropy, and the scans for old tombstones and expired values.
+    /// </summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="wallMs">The node's wall-clock time, in milliseconds since the Unix epoch.</param>
     public void OnTick(long nowMs, long wallMs)
     {
         _nowMs = nowMs;
@@ -248,15 +269,17 @@ internal sealed class Replica
         Collect();
     }
 
-    /// <summary>An operator gives up what only silent members know: see <see cref="Recovery.Force"/>.</summary>
+    /// <summary>
+    /// Forces the running recovery to continue without the unresponsive members. See <see cref="Recovery.Force"/>.
+    /// </summary>
     public void ForceRecovery()
     {
         Recovery?.Force();
         Collect();
     }
 
-    /// <summary>What the inputs since the last call want to be sent, and whether the store has to be synced.</summary>
-    /// <returns>The same object each time.</returns>
+    /// <summary>Returns the messages produced since the last call, and whether the store must be synced.</summary>
+    /// <returns>The output, which is the same reused instance on every call.</returns>
     public ReplicaOutput Flush()
     {
         _output.AtOnce.Clear();
@@ -273,7 +296,9 @@ internal sealed class Replica
         return _output;
     }
 
-    /// <summary>The sync that the last output asked for has ended well; there may be another output now.</summary>
+    /// <summary>
+    /// Handles the successful completion of the sync that <see cref="Flush"/> requested. New output may be available afterwards.
+    /// </summary>
     public void OnSynced()
     {
         _syncing = false;
@@ -282,8 +307,8 @@ internal sealed class Replica
         _synced = null;
     }
 
-    // Nothing of the epoch before goes on: no answer, no comparison, no recovery, and nothing that waits to be sent. What its
-    // driver has to know it is told all the same.
+    // An epoch change discards all work of the previous epoch, including unsent responses, anti-entropy and recovery progress.
+    // Only the notifications for the hosting actor are kept.
     private void Adopt(ConfigurationRecord record)
     {
         Invariant.That(record.Configuration.Epoch >= Epoch);
@@ -291,7 +316,7 @@ internal sealed class Replica
         {
             var news = _atOnce.TakeNews().Concat(_afterSync.TakeNews()).ToArray();
             Begin(record.Configuration);
-            // Who has no memory yet is who the cluster says that it is.
+            // A replica without a complete store takes its member identity from the new configuration.
             if (!_store.Identity.IsWhole && record.Configuration.Has(_member, _self))
                 _member = Place;
             foreach (var each in news)
@@ -340,7 +365,7 @@ internal sealed class Replica
     private void SendState()
     {
         if (!Votes)
-            _stateQueue.Clear(); // it asks again
+            _stateQueue.Clear(); // The recovering members will retry their requests.
         while (_stateQueue.TryTake(out var question))
         {
             var begun = _limits.NowMicros();
@@ -355,8 +380,8 @@ internal sealed class Replica
             outbox.Add(request.From, answer);
     }
 
-    // A full disk takes no new values while the others can do without this replica; else what comes is only what owners must
-    // write again, since they refuse new values. An exhausted one takes nothing.
+    // A replica with a full disk rejects new values if the other members form a quorum without it. Otherwise it accepts them,
+    // because owners then refuse new values and send only required rewrites. A replica with an exhausted disk serves only reads.
     private ReplicaRequest WithoutWhatHasNoRoom(ReplicaRequest request)
     {
         var othersDo = _configuration.Votes.IsQuorum(_view.Usable & ~_view.Full & ~(1u << _self));
@@ -372,7 +397,7 @@ internal sealed class Replica
         }
     }
 
-    // From here on the memory is whole, and counts as one after the sync that goes before the news.
+    // Marks the store as complete. The notification is sent only after the next sync has made the new identity durable.
     private void Keep(object news)
     {
         _store.Identity = _store.Identity with
@@ -385,7 +410,8 @@ internal sealed class Replica
         _afterSync.Add(ReplicaReceiver.Driver, _self, news);
     }
 
-    // The first ballots that the coordinator takes outrank them, or its writes would be refused.
+    // The local coordinator needs the promised ballots so that its first ballots are higher. Otherwise its first writes would be
+    // rejected.
     private void TellPromises()
     {
         var promised = new Ballot[_configuration.Shards];
@@ -394,7 +420,8 @@ internal sealed class Replica
         _atOnce.Add(ReplicaReceiver.Coordinator, _self, new Promises(promised));
     }
 
-    // Owners write again what this replica may not take otherwise, and what has expired; the preferred ones own, or will.
+    // Asks the shard owners to rewrite records that are too old to copy, purge old tombstones and delete expired values. Each key
+    // is sent to its shard's preferred member, which is the owner or will become the owner.
     private void Refresh(IReadOnlyList<Key> tooOld, IReadOnlyList<Key> tombstones, IReadOnlyList<Key> expired)
     {
         if (tooOld.Count + tombstones.Count + expired.Count == 0)
@@ -410,7 +437,8 @@ internal sealed class Replica
 
     private void Collect()
     {
-        // What a recovery asks waits for the sync of what it has taken, or more would come than the disk takes.
+        // Recovery requests are sent only after the received data is synced, so that data does not arrive faster than the disk
+        // can write it.
         if (Recovery is not null)
             TakeFrom(Recovery.Outbox);
         TakeFrom(_catchUp.Outbox);
@@ -422,8 +450,8 @@ internal sealed class Replica
             BeginLaterEpoch();
     }
 
-    // Members that were given up may come back, with versions above all that is known here. What is written from now on must not
-    // be lost to them.
+    // A forced recovery skips ahead to a later epoch, because the abandoned members may return with versions higher than any
+    // known here. New writes must take precedence over those versions.
     private void BeginLaterEpoch()
     {
         var known = _store.Configuration ?? new ConfigurationRecord(_configuration);

@@ -1,53 +1,64 @@
-// ReplicaOutput.cs - what a Replica is told of its surroundings, and what it wants to be sent.
-//
-// Only Replica.Flush fills an output; the driver sends it, encodes what leaves the node and syncs the store.
+// The inputs and outputs of the Replica class. Only Replica.Flush fills an output. The hosting actor sends the messages, encodes
+// those that leave the node, and syncs the store.
 namespace Firecloud.Protocol;
 
-/// <summary>Pace and bounds of one replica.</summary>
-/// <param name="FrameSize">About how many bytes go into one message.</param>
-/// <param name="CatchUp">Of the comparisons with other members.</param>
+/// <summary>The timing and size limits of a replica.</summary>
+/// <param name="FrameSize">The approximate maximum size of one message, in bytes.</param>
+/// <param name="CatchUp">The limits for anti-entropy with the other members.</param>
 internal sealed record ReplicaLimits(int FrameSize, CatchUpLimits CatchUp)
 {
-    /// <summary>How many old tombstones, and how many expired keys, one look finds at most.</summary>
+    /// <summary>
+    /// Gets the number of keys that one scan for old tombstones or expired values returns at most. Tombstone scans can grow to a
+    /// multiple of this number.
+    /// </summary>
     public int KeysPerLook { get; init; } = 300;
 
-    /// <summary>Bytes: <see cref="Acceptor.MostReadElsewhere"/>.</summary>
+    /// <summary>
+    /// Gets the maximum size in bytes of a value that is returned for another member's Read. See
+    /// <see cref="Acceptor.MostReadElsewhere"/>.
+    /// </summary>
     public int MostReadElsewhere { get; init; } = 4096;
 
-    /// <summary>Bytes: <see cref="Recovery.MostHeld"/>.</summary>
+    /// <summary>
+    /// Gets the maximum size in bytes of the records that a recovery buffers. See <see cref="Recovery.MostHeld"/>.
+    /// </summary>
     public long MostHeld { get; init; } = Recovery.MostHeld;
 
-    /// <summary>The size of the change log and of its pages.</summary>
+    /// <summary>Gets the size limits of the change log and of its responses.</summary>
     public ChangeLogLimits ChangeLog { get; init; } = new();
 
-    /// <summary>Microseconds of any clock: tells how long the replica is busy for members that recover.</summary>
+    /// <summary>
+    /// Gets the clock, in microseconds, with which the replica measures the time spent on state transfers to recovering members.
+    /// </summary>
     public Func<long> NowMicros { get; init; } = () => 0;
 }
 
-/// <summary>What a replica knows of its cluster.</summary>
-/// <param name="State">Where its node stands.</param>
-/// <param name="Reachable">Members that are reached. Bit i is member i.</param>
-/// <param name="Voting">Members that said last that they vote.</param>
-/// <param name="Full">Members whose disk has no room for new values.</param>
+/// <summary>A replica's view of its cluster.</summary>
+/// <param name="State">The state of the local node.</param>
+/// <param name="Reachable">A bit mask of the reachable members. Bit i represents member i.</param>
+/// <param name="Voting">A bit mask of the members that last reported that they vote.</param>
+/// <param name="Full">A bit mask of the members whose disk is too full to accept new values.</param>
 internal sealed record ReplicaView(NodeState State, uint Reachable, uint Voting, uint Full)
 {
-    /// <summary>Before anything is known.</summary>
+    /// <summary>The initial view, in which nothing is known about the cluster.</summary>
     public static readonly ReplicaView None = new(NodeState.Waiting, 0, 0, 0);
 
-    /// <summary>The cluster, or 0.</summary>
+    /// <summary>Gets the cluster ID, or 0 if the node does not belong to a cluster yet.</summary>
     public ulong ClusterId { get; init; }
 
-    /// <summary>By member: the memories that the cluster began with; empty while there is none.</summary>
+    /// <summary>
+    /// Gets the store ID that each member had when the cluster was bootstrapped. The list is empty before the bootstrap.
+    /// </summary>
     public IReadOnlyList<ulong> Founders { get; init; } = [];
 
-    /// <summary>Members that can be asked for something.</summary>
+    /// <summary>Gets a bit mask of the members that are both reachable and voting.</summary>
     public uint Usable => Reachable & Voting;
 }
 
-/// <summary>Whom a replica says something to.</summary>
+/// <summary>The kind of component that receives a message from a replica.</summary>
 internal enum ReplicaReceiver : byte
 {
-    /// <summary>The own driver.</summary>
+    /// <summary>The actor that hosts the replica.</summary>
     Driver,
 
     /// <summary>A member's coordinator.</summary>
@@ -56,37 +67,46 @@ internal enum ReplicaReceiver : byte
     /// <summary>A member's replica.</summary>
     Replica,
 
-    /// <summary>Who watches for a member's clients.</summary>
+    /// <summary>The component that serves the watches of a member's clients.</summary>
     Watcher,
 }
 
-/// <summary>Something that a replica says.</summary>
-/// <param name="To">To whom.</param>
-/// <param name="Member">Of which member.</param>
-/// <param name="Message">The message.</param>
+/// <summary>A message from a replica, together with its destination.</summary>
+/// <param name="To">The kind of component that receives the message.</param>
+/// <param name="Member">The index of the destination member.</param>
+/// <param name="Message">The message to deliver.</param>
 internal readonly record struct ReplicaMessage(ReplicaReceiver To, int Member, object Message);
 
 /// <summary>
-/// What a replica wants after a run of inputs. Valid until the next <see cref="Replica.Flush"/>, which uses it again.
+/// The messages and the sync request that result from a batch of replica inputs. The contents are valid until the next call to
+/// <see cref="Replica.Flush"/>, which reuses the instance.
 /// </summary>
 internal sealed class ReplicaOutput
 {
-    /// <summary>Rests on nothing that is still to be synced.</summary>
+    /// <summary>Gets the messages that can be sent immediately, because they do not depend on unsynced state.</summary>
     public List<ReplicaMessage> AtOnce { get; } = [];
 
-    /// <summary>To be sent when a sync that begins now has ended, and never if it fails.</summary>
+    /// <summary>
+    /// Gets the messages to send after the requested sync has completed. They must be discarded if the sync fails.
+    /// </summary>
     public List<ReplicaMessage> AfterSync { get; } = [];
 
-    /// <summary>The driver has to sync the store now, and to call <see cref="Replica.OnSynced"/> when that has ended.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the hosting actor must sync the store now and then call
+    /// <see cref="Replica.OnSynced"/>.
+    /// </summary>
     public bool MustSync { get; set; }
 }
 
-/// <summary>What waits in a replica to be sent: messages in order, then answers, if possible one for each coordinator.</summary>
+/// <summary>
+/// Queues the outgoing messages of a replica. Responses to coordinators are sent last and are merged into one message per
+/// coordinator where possible.
+/// </summary>
 internal sealed class ReplicaOutbox(int members, int self, int frameSize)
 {
     private readonly List<ReplicaMessage> _messages = [];
 
-    // By member.
+    // The pending coordinator responses, indexed by member.
     private readonly List<ReplicaAnswer>[] _answers = [.. Enumerable.Range(0, members).Select(_ => new List<ReplicaAnswer>())];
 
     public bool IsEmpty { get; private set; } = true;
@@ -97,14 +117,16 @@ internal sealed class ReplicaOutbox(int members, int self, int frameSize)
         IsEmpty = false;
     }
 
-    /// <summary>An answer to a member's coordinator.</summary>
+    /// <summary>Queues a response to a member's coordinator.</summary>
     public void Add(int member, ReplicaAnswer answer)
     {
         _answers[member].Add(answer);
         IsEmpty = false;
     }
 
-    /// <summary>What the driver itself is to be told; the rest is given up.</summary>
+    /// <summary>
+    /// Returns the queued notifications for the hosting actor, so that they survive when the outbox is discarded.
+    /// </summary>
     public IEnumerable<object> TakeNews() => _messages.Where(m => m.To == ReplicaReceiver.Driver).Select(m => m.Message);
 
     public void MoveTo(List<ReplicaMessage> output)
@@ -119,7 +141,7 @@ internal sealed class ReplicaOutbox(int members, int self, int frameSize)
                 continue;
             foreach (var answer in Batching.Merged(_answers[member]))
             {
-                // What stays in the process needs no frames.
+                // A response to the local coordinator is not serialized, so it does not need to be split into frames.
                 foreach (var part in member == self ? [answer] : Batching.Cut(answer, frameSize))
                 {
                     output.Add(new ReplicaMessage(ReplicaReceiver.Coordinator, member, part));
@@ -131,23 +153,23 @@ internal sealed class ReplicaOutbox(int members, int self, int frameSize)
     }
 }
 
-/// <summary>To the own coordinator: its replica votes; what that has promised so far.</summary>
-/// <param name="ByShard">The ballot of each shard.</param>
+/// <summary>Notifies the local coordinator that its replica has started to vote, and reports the replica's promises.</summary>
+/// <param name="ByShard">The promised ballot of each shard.</param>
 internal sealed record Promises(IReadOnlyList<Ballot> ByShard);
 
-/// <summary>To the driver: the store has kept the cluster that this node founds with the others.</summary>
+/// <summary>Notifies the hosting actor that the store has synced the identity of the newly bootstrapped cluster.</summary>
 internal sealed record ClusterKept;
 
-/// <summary>To the driver: the memory is whole again, and synced.</summary>
-/// <param name="Records">How many were taken from others.</param>
-/// <param name="Life">The number of the life that begins.</param>
+/// <summary>Notifies the hosting actor that the recovery has finished and the store is complete and synced.</summary>
+/// <param name="Records">The number of records copied from other members.</param>
+/// <param name="Life">The replica's new incarnation number.</param>
 internal sealed record MemoryRecovered(long Records, long Life);
 
-/// <summary>To the driver: another configuration holds from now on; it is synced.</summary>
-/// <param name="Record">What the cluster has decided.</param>
+/// <summary>Notifies the hosting actor that the replica has synced and installed a new configuration.</summary>
+/// <param name="Record">The committed configuration record.</param>
 internal sealed record ConfigurationAdopted(ConfigurationRecord Record);
 
-/// <summary>To the driver: a page of a scan.</summary>
-/// <param name="Asker">Who asked for it, as the driver named him.</param>
-/// <param name="Page">The page; null where this replica does not vote.</param>
+/// <summary>Delivers one page of a scan to the hosting actor.</summary>
+/// <param name="Asker">The opaque requester reference that the hosting actor passed with the request.</param>
+/// <param name="Page">The page, or null if this replica does not vote.</param>
 internal sealed record ScanRead(object Asker, ScanAnswer? Page);

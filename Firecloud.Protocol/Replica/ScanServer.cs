@@ -1,19 +1,22 @@
 namespace Firecloud.Protocol;
 
-/// <summary>Reads a page of a replica's records. Keeps nothing between two pages.</summary>
+/// <summary>Reads pages of a replica's records for a scan. No state is kept between pages.</summary>
 internal static class ScanServer
 {
-    // A page holds up the replica's votes while it is read, so it is bounded in every direction.
+    // The replica cannot vote while it reads a page, so the entries, tree leaves and bytes of a page are all limited.
     private const int MaxEntries = 256;
     private const int MaxLeaves = 4096;
     private const int KeysAtOnce = 32;
 
-    /// <summary>What the store holds behind a place, now. The driver syncs the store before it sends the answer.</summary>
-    /// <param name="store">The replica's store.</param>
-    /// <param name="configuration">The cluster.</param>
+    /// <summary>
+    /// Reads the page of records that follows the requested position. The hosting actor must sync the store before it sends the
+    /// response.
+    /// </summary>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="configuration">The cluster configuration.</param>
     /// <param name="self">The replica's member index.</param>
-    /// <param name="question">From where, and whether with values.</param>
-    /// <param name="size">About how many bytes are read for a page.</param>
+    /// <param name="question">The scan request, which specifies the start position and whether to include values.</param>
+    /// <param name="size">The approximate maximum number of bytes to read for the page.</param>
     public static ScanAnswer Read(IRecordStore store, Configuration configuration, int self, ScanQuestion question, int size)
     {
         var entries = new List<ScanEntry>();
@@ -29,7 +32,8 @@ internal static class ScanServer
                     return Answer();
                 var stored = store.Get(upTo.Shard, key);
                 entries.Add(EntryOf(key, stored, question.WithValues));
-                bytes += Batching.SizeOf(key, stored.Record); // read, whether sent or not
+                // The value counts towards the limit even if it is not sent, because it was read.
+                bytes += Batching.SizeOf(key, stored.Record);
                 upTo = upTo with { Key = key };
             }
             upTo = upTo.NextLeaf();
@@ -40,7 +44,8 @@ internal static class ScanServer
             new(self, configuration.Epoch, question.Nonce, store.Lives, question.After, upTo, promised, entries);
     }
 
-    // Whoever writes can fill one leaf with keys of his making: no page may go through all of it.
+    // Keys are fetched in small batches, because a client can craft many keys that hash to one tree leaf and a page must not load
+    // them all.
     private static IEnumerable<Key> Behind(IRecordStore store, ScanPosition place)
     {
         while (true)

@@ -1,58 +1,62 @@
-// ShardMerge.cs - one shard of a recovery (protocol.md section 7): what several members send of it becomes one, leaf by leaf.
+// Merges the copies of one shard that several members send during a recovery (see recovery in docs/protocol.md).
 //
-// All members send a shard in the order of its leaves. So a leaf is decided as soon as enough members have sent it, written, and
-// given up: what is held is what lies between the first and the last of them, not the shard.
+// All members send a shard in the order of its Merkle tree leaves. A leaf is written and released as soon as enough members have
+// sent it, so only the leaves between the slowest and the fastest sender are buffered.
 //
-// WATCH    what is taken is heard, unless a quorum of the answers holds that version unheard.
+// A record is stored as unaccepted unless a quorum of the senders has accepted that version.
 namespace Firecloud.Protocol;
 
-/// <summary>How far one member has sent a shard.</summary>
+/// <summary>The progress of one member's transfer of a shard.</summary>
 internal struct ShardPart
 {
     /// <summary>
-    /// Of the questions since the shard was last begun; what answers another one speaks of another list of keys.
+    /// The nonce of the requests since the transfer last started. A response with a different nonce refers to a different key
+    /// list.
     /// </summary>
     public ulong Nonce;
 
-    /// <summary>Where the next chunk begins, by the member's own count.</summary>
+    /// <summary>The position in the sender's key list at which the next chunk starts.</summary>
     public int Position;
 
-    /// <summary>All leaves before this one are sent.</summary>
+    /// <summary>The index of the first tree leaf that the member has not sent completely.</summary>
     public int Leaf;
 
-    /// <summary>A question is on its way.</summary>
+    /// <summary>True if a request for the next chunk is in flight.</summary>
     public bool IsAsked;
 }
 
-/// <summary>Merges and writes one shard.</summary>
-/// <param name="shard">The shard.</param>
-/// <param name="configuration">The cluster.</param>
-/// <param name="store">Where it is written.</param>
-/// <param name="rules">The protocol's, but in tests.</param>
+/// <summary>Merges the records of one shard from several members and writes the result to the store.</summary>
+/// <param name="shard">The shard index.</param>
+/// <param name="configuration">The cluster configuration.</param>
+/// <param name="store">The store that receives the merged records.</param>
+/// <param name="rules">The protocol rules, which tests can override.</param>
 internal sealed class ShardMerge(int shard, Configuration configuration, IRecordStore store, Rules rules)
 {
     private readonly Dictionary<Key, Candidate>?[] _leaves = new Dictionary<Key, Candidate>?[HashTree.Leaves];
     private readonly bool[] _cleared = new bool[HashTree.Leaves];
-    private readonly bool[] _begun = new bool[HashTree.Leaves]; // something was written before its leaf was decided
+    // For each tree leaf, true if records were written to the store before the leaf was complete.
+    private readonly bool[] _begun = new bool[HashTree.Leaves];
     private int _decided;
 
     public int Shard { get; } = shard;
 
-    /// <summary>By member.</summary>
+    /// <summary>Gets the transfer progress of each member.</summary>
     public ShardPart[] Parts { get; } = new ShardPart[configuration.Members.Count];
 
-    /// <summary>About how many bytes of records wait for a decision.</summary>
+    /// <summary>Gets the approximate size in bytes of the buffered records.</summary>
     public long BytesHeld { get; private set; }
 
-    /// <summary>Records written.</summary>
+    /// <summary>Gets the number of records written to the store.</summary>
     public long Written { get; private set; }
 
     public bool IsWhole => _decided == HashTree.Leaves;
 
-    /// <summary>True when the next decision needs more of what this member has.</summary>
+    /// <summary>Returns true if the member has not finished sending the next tree leaf to be written.</summary>
     public bool Needs(int member) => Parts[member].Leaf <= _decided;
 
-    /// <summary>False for a chunk that can't be one of this shard, or would break the order that all rests on.</summary>
+    /// <summary>
+    /// Returns true if all records of the chunk belong to this shard and are in tree leaf order, on which the merge depends.
+    /// </summary>
     public bool Fits(StateChunk chunk)
     {
         var leaf = Parts[chunk.From].Leaf;
@@ -65,9 +69,11 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         return true;
     }
 
-    /// <summary>Takes a member's next chunk.</summary>
-    /// <param name="chunk">One that <see cref="Fits"/>.</param>
-    /// <param name="mayHold">False where no more may be held: what comes is written at once, as heard.</param>
+    /// <summary>Merges the next chunk from a member.</summary>
+    /// <param name="chunk">A chunk for which <see cref="Fits"/> has returned true.</param>
+    /// <param name="mayHold">
+    /// True if the records may be buffered. If false, they are written to the store immediately as unaccepted.
+    /// </param>
     public void Take(StateChunk chunk, bool mayHold)
     {
         foreach (var each in chunk.Records)
@@ -88,11 +94,15 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
             part.Leaf = HashTree.Leaves;
         else if (chunk.Records.Count > 0)
             part.Leaf = chunk.Records[^1].Key.Leaf;
-        store.RaiseDropped(Shard, rules.DroppedIn(chunk)); // read after these records, never before
+        // The sender must read its purge watermark after these records, so that the watermark covers any record purged in
+        // between.
+        store.RaiseDropped(Shard, rules.DroppedIn(chunk));
     }
 
-    /// <summary>Writes the leaves that enough members have sent.</summary>
-    /// <param name="isEnough">True for a set of members whose memory is enough to go on with.</param>
+    /// <summary>Writes the tree leaves that enough members have sent to the store.</summary>
+    /// <param name="isEnough">
+    /// A function that returns true if the members in a bit mask are sufficient as sources for the recovery.
+    /// </param>
     public void Decide(Func<uint, bool> isEnough)
     {
         while (!IsWhole && isEnough(SentBy(_decided)))
@@ -131,7 +141,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
     private void Write(Key key, in StoredRecord stored)
     {
         Clear(key.Leaf);
-        // Each key of a leaf is written once when that is decided: to look for what can't be there would be most of the work.
+        // The store lookup is skipped unless the leaf already has early writes. Each key is otherwise written only once, and
+        // lookups of absent keys would dominate the cost.
         var (own, version) = (_begun[key.Leaf] ? store.GetFacts(Shard, key) : default, stored.Record.Version);
         if (own.Version > version || (own.Version == version && (stored.Heard || !own.Heard)))
             return;
@@ -141,7 +152,8 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
         Written++;
     }
 
-    // What an attempt before this one has left may come from a member that has lost its memory since.
+    // Records from an earlier recovery attempt are removed, because they may have come from a member that has lost its state
+    // since.
     private void Clear(int leaf)
     {
         if (_cleared[leaf])
@@ -164,6 +176,6 @@ internal sealed class ShardMerge(int shard, Configuration configuration, IRecord
 
     private static long SizeOf(Key key, in StoredRecord stored) => key.Length + stored.Record.BytesHeld;
 
-    // The newest version seen of a key, and who holds it by an Accept.
+    // The newest version seen for a key, and the bit mask of the members that have accepted that version.
     private readonly record struct Candidate(StoredRecord Stored, uint Holders);
 }

@@ -1,41 +1,46 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// What members that recover have asked of a replica. They get it at once while nobody else wants anything. While clients do, it
-/// takes a share of the replica's time: as much as the machine has, without a rate that somebody would have to set.
+/// Queues and throttles the state transfer requests of recovering members. An idle replica serves them immediately. While clients
+/// are active, state transfer is limited to a fraction of the replica's time, so that the rate adapts to the machine without
+/// configuration.
 /// </summary>
 internal sealed class StateQueue
 {
-    /// <summary>Of the time, while clients ask.</summary>
+    /// <summary>The fraction of the replica's time that state transfer may use while clients are active.</summary>
     public const double Share = 0.1;
 
-    private const long MostSavedMicros = 5000; // or a pause would end in a burst
+    // The time budget is capped, so that a pause is not followed by a burst.
+    private const long MostSavedMicros = 5000;
 
     private readonly List<StateQuestion> _waiting = [];
-    private long _leftMicros; // below 0 after what took long
+    private long _leftMicros; // The remaining time budget, which is negative after a slow request.
     private long _tickMs;
     private bool _isShared;
 
-    /// <summary>Somebody waits for a tick.</summary>
+    /// <summary>Gets a value indicating whether any request is queued.</summary>
     public bool IsWaiting => _waiting.Count > 0;
 
-    /// <summary>Takes a question. Who asks again wants one answer.</summary>
+    /// <summary>
+    /// Queues a request. It replaces any queued request from the same member for the same shard, so that a retry gets only one
+    /// response.
+    /// </summary>
     public void Add(StateQuestion question)
     {
         _waiting.RemoveAll(q => q.From == question.From && q.Shard == question.Shard);
         _waiting.Add(question);
     }
 
-    /// <summary>Time passes.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
-    /// <param name="isShared">Clients have asked for something since the last tick.</param>
+    /// <summary>Replenishes the time budget for state transfer.</summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <param name="isShared">True if the replica has received client requests since the last tick.</param>
     public void OnTick(long nowMs, bool isShared)
     {
         _leftMicros = Math.Min(_leftMicros + (long)((nowMs - _tickMs) * 1000 * Share), MostSavedMicros);
         (_tickMs, _isShared) = (nowMs, isShared);
     }
 
-    /// <summary>Takes out the next question that may be answered now.</summary>
+    /// <summary>Dequeues the next request if the time budget allows it to be served now.</summary>
     public bool TryTake(out StateQuestion question)
     {
         question = null!;
@@ -46,10 +51,11 @@ internal sealed class StateQueue
         return true;
     }
 
-    /// <summary>A question was answered.</summary>
-    /// <param name="tookMicros">How long the replica was busy with it, microseconds.</param>
-    public void Spent(long tookMicros) => _leftMicros -= _isShared ? tookMicros : 0; // what nobody missed is not paid back
+    /// <summary>Charges the time spent on a request to the budget.</summary>
+    /// <param name="tookMicros">The time that the replica spent on the request, in microseconds.</param>
+    // Time spent while no client is active is not charged.
+    public void Spent(long tookMicros) => _leftMicros -= _isShared ? tookMicros : 0;
 
-    /// <summary>Nobody waits any more.</summary>
+    /// <summary>Discards all queued requests.</summary>
     public void Clear() => _waiting.Clear();
 }

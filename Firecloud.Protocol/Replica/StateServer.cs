@@ -1,30 +1,34 @@
-// StateServer.cs - the other side of Recovery: a replica that has its memory notes the life of one that has not, and sends it
-// promises first, then records shard by shard in chunks, each shard's dropped version after its last record.
+// The sending side of a recovery. A replica with a complete store registers the new incarnation of a recovering member. It then
+// sends its promises, followed by its records in chunks, shard by shard. The purge watermark of a shard is read after the
+// records.
 //
-// Keys go in the order of the hash tree's leaves: all members have the same, so that who recovers can merge what they send.
+// Keys are sent in the order of the Merkle tree leaves. All members use the same order, so that the recovering member can merge
+// their streams.
 namespace Firecloud.Protocol;
 
-/// <summary>Sends this replica's state to members that recover, while it serves.</summary>
-/// <param name="store">What it keeps.</param>
-/// <param name="configuration">The cluster.</param>
-/// <param name="self">Its member index.</param>
-/// <param name="chunkSize">About how many bytes go into one chunk.</param>
-/// <param name="rules">For tests; the protocol's where null.</param>
+/// <summary>Sends this replica's state to recovering members while the replica continues to serve requests.</summary>
+/// <param name="store">The replica's record store.</param>
+/// <param name="configuration">The cluster configuration.</param>
+/// <param name="self">The replica's member index.</param>
+/// <param name="chunkSize">The approximate size of one chunk, in bytes.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class StateServer(IRecordStore store, Configuration configuration, int self, int chunkSize, Rules? rules = null)
 {
-    // By member and shard
+    // The key lists of the running transfers, indexed by member and then by shard.
     private readonly Dictionary<int, KeyList>[] _lists = [.. configuration.Members.Select(_ => new Dictionary<int, KeyList>())];
 
-    /// <summary>Keys that are held for members that recover.</summary>
+    /// <summary>Gets the number of keys that are buffered for recovering members.</summary>
     public int KeysListed => _lists.Sum(l => l.Values.Sum(list => list.Keys.Count));
 
     public LifeAnswer OnQuestion(LifeQuestion question) => new(self, question.Nonce, store.Lives);
 
-    /// <summary>Notes a life. The driver syncs the store before it sends the answer.</summary>
+    /// <summary>
+    /// Registers a member's new incarnation. The hosting actor must sync the store before it sends the acknowledgement.
+    /// </summary>
     public LifeNoted OnAnnouncement(LifeAnnouncement announcement)
     {
-        Invariant.That(announcement.From < _lists.Length); // it is of this epoch
-        _lists[announcement.From].Clear(); // of a recovery that was given up
+        Invariant.That(announcement.From < _lists.Length); // The sender must be a member of the current epoch.
+        _lists[announcement.From].Clear(); // Any existing key lists belong to an abandoned recovery.
         var lives = store.Lives.Raised(announcement.From, announcement.Life);
         if ((rules ?? Rules.Protocol).NotesLives)
             store.Lives = lives;
@@ -40,7 +44,8 @@ internal sealed class StateServer(IRecordStore store, Configuration configuratio
         var (lists, position) = (_lists[question.From], question.Position);
         if (position == 0 || !lists.TryGetValue(question.Shard, out var list) || !list.TryGoTo(question.Nonce, position))
         {
-            // Asked of a server that was started again since: positions of another list mean nothing, so the shard begins anew.
+            // The shard restarts at position 0 if the requested position is not in a known key list, for example after this
+            // server has restarted.
             position = 0;
             list = lists[question.Shard] = new KeyList(question.Nonce);
         }
@@ -50,7 +55,7 @@ internal sealed class StateServer(IRecordStore store, Configuration configuratio
             var key = list.Keys[taken++];
             var stored = store.Get(question.Shard, key);
             if (!stored.Record.Held)
-                continue; // dropped meanwhile: `dropped` below tells
+                continue; // The record was purged after it was listed, and the chunk's purge watermark covers it.
             records.Add(new KeyedRecord(key, stored));
             bytes += Batching.SizeOf(key, stored.Record);
         }
@@ -69,8 +74,8 @@ internal sealed class StateServer(IRecordStore store, Configuration configuratio
         );
     }
 
-    /// <summary>These members need nothing: they vote, so what was listed for them is of a recovery that is over.</summary>
-    /// <param name="members">Bit i is member i.</param>
+    /// <summary>Releases the key lists of the given members. These members vote, so their recoveries have finished.</summary>
+    /// <param name="members">A bit mask of the voting members. Bit i represents member i.</param>
     public void Forget(uint members)
     {
         for (var i = 0; i < _lists.Length; i++)
@@ -80,16 +85,18 @@ internal sealed class StateServer(IRecordStore store, Configuration configuratio
         }
     }
 
-    // A shard's keys from a position on. Leaves are listed when they are come to, so that it holds little more than a chunk's.
+    // A sliding window over the keys of a shard. Tree leaves are listed on demand, so that the window holds little more than one
+    // chunk.
     private sealed class KeyList(ulong nonce)
     {
-        private int _first; // the position of the first of Keys
-        private int _leaves; // listed so far
+        private int _first; // The position of Keys[0] within the shard's key sequence.
+        private int _leaves; // The number of tree leaves listed so far.
 
         public List<Key> Keys { get; } = [];
 
         /// <summary>
-        /// Gives up what lies before a position: who asks for it has all of that. False where the list does not reach there.
+        /// Discards the keys before a position, which the requester has already received. Returns false if the nonce does not
+        /// match or the position is outside the window.
         /// </summary>
         public bool TryGoTo(ulong question, int position)
         {

@@ -1,24 +1,38 @@
 namespace Firecloud.Protocol;
 
-/// <summary>Whose memory a store holds (protocol.md section 7).</summary>
-/// <param name="Id">Random, drawn when the store began empty. Another number is another memory. 0 is not drawn yet.</param>
+/// <summary>Identifies a store and the cluster member that it belongs to. See recovery in docs/protocol.md.</summary>
+/// <param name="Id">
+/// The store ID, a random number that is generated when an empty store is created. The value 0 means that no ID has been
+/// generated yet.
+/// </param>
 internal sealed record StoreIdentity(ulong Id)
 {
-    /// <summary>The cluster it is a member's memory of; 0 while of none.</summary>
+    /// <summary>Gets the ID of the cluster that the store belongs to, or 0 if it belongs to none.</summary>
     public ulong ClusterId { get; init; }
 
-    /// <summary>By member: the memories that the cluster began with; empty while of none.</summary>
+    /// <summary>
+    /// Gets the store ID that each member had when the cluster was bootstrapped. The list is empty if the store belongs to no
+    /// cluster.
+    /// </summary>
     public IReadOnlyList<ulong> Founders { get; init; } = [];
 
-    /// <summary>The epoch in which its member came to its place: see <see cref="Member.Since"/>.</summary>
+    /// <summary>Gets the epoch in which the store's member took its slot. See <see cref="Member.Since"/>.</summary>
     public uint Since { get; init; } = Configuration.FirstEpoch;
 
-    /// <summary>It is being filled from other members and is not whole: at the next start it counts as lost.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the store is still being filled from other members. Such a store counts as lost after a
+    /// restart.
+    /// </summary>
     public bool IsRecovering { get; init; }
 
-    /// <summary>It began in the place of a memory that was lost: its member founds no cluster by itself.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the store replaces a lost store. Its member then does not take part in an automatic
+    /// bootstrap.
+    /// </summary>
     public bool ReplacesLost { get; init; }
 
-    /// <summary>True for the whole memory of a member: it may vote.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the store holds a member's complete state, which is required for voting.
+    /// </summary>
     public bool IsWhole => ClusterId != 0 && !IsRecovering;
 }

@@ -1,11 +1,13 @@
 namespace Firecloud.Protocol;
 
-/// <summary>How much room a store has.</summary>
-/// <param name="IsFull">There is none for new values; what must go on (promises, tombstones) still has some.</param>
-/// <param name="IsExhausted">There is none for anything: a sync might fail.</param>
-/// <param name="FreeBytes">Bytes free on its disk; -1 where it needs none.</param>
+/// <summary>The disk space that is available to a store.</summary>
+/// <param name="IsFull">
+/// True if there is no space for new values. Essential writes, such as promises and tombstones, are still possible.
+/// </param>
+/// <param name="IsExhausted">True if there is no space for any write, so that a sync might fail.</param>
+/// <param name="FreeBytes">The free disk space in bytes, or -1 if the store does not use a disk.</param>
 internal readonly record struct StoreRoom(bool IsFull, bool IsExhausted, long FreeBytes)
 {
-    /// <summary>Of a store without a disk.</summary>
+    /// <summary>Gets the status of a store that does not use a disk.</summary>
     public static StoreRoom NoDisk { get; } = new(false, false, -1);
 }

@@ -1,16 +1,20 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Finds tombstones that nobody dropped though they are old: owners that changed, drops that were lost (section 8).
+/// Finds old tombstones that were not purged, for example because the shard owner changed or a purge message was lost.
 /// </summary>
-/// <remarks>While those found go until the next look, each look is twice as large as the one before: after a mass deletion beside
-/// much other work a hundred thousand may be left, and at one pace for ever they would stay for many minutes.</remarks>
+/// <remarks>
+/// The batch size doubles as long as the reported tombstones are purged before the next scan. A mass deletion under load can
+/// leave 100,000 tombstones behind, and a fixed batch size would take many minutes to remove them.
+/// </remarks>
 internal sealed class Tombstones
 {
-    /// <summary>A look is at most so many times as large as the first.</summary>
+    /// <summary>The maximum batch size, as a multiple of the initial batch size.</summary>
     public const int Growth = 8;
 
-    /// <summary>Bytes of the keys of one look: they are sent to their owners in one message each.</summary>
+    /// <summary>
+    /// The maximum total size in bytes of the keys from one scan, because each owner receives its keys in a single message.
+    /// </summary>
     public const int MostBytes = 128 << 10;
 
     private const long PauseMs = 1000;
@@ -22,19 +26,23 @@ internal sealed class Tombstones
     private int _size;
     private long _nextMs;
 
-    /// <summary>Begins.</summary>
-    /// <param name="store">The replica's store.</param>
-    /// <param name="first">How many keys the first look finds at most.</param>
+    /// <summary>Initializes a scanner for the tombstones of a store.</summary>
+    /// <param name="store">The replica's record store.</param>
+    /// <param name="first">The maximum number of keys that the first scan returns.</param>
     public Tombstones(IRecordStore store, int first) => (_store, _first, _size) = (store, first, first);
 
-    /// <summary>Keys whose tombstone is still the one of the last look, a pause ago.</summary>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
+    /// <summary>
+    /// Returns the keys whose tombstones have not changed since the previous scan, or an empty list if the next scan is not due
+    /// yet.
+    /// </summary>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
     public IReadOnlyList<Key> Look(long nowMs)
     {
         if (nowMs < _nextMs)
             return [];
         _nextMs = nowMs + PauseMs;
-        var now = Seen(_store.Tombstones(2 * _size)); // those of the next look as well, which have been seen before then
+        // Two batches are read, because a tombstone is reported only when two consecutive scans have seen it.
+        var now = Seen(_store.Tombstones(2 * _size));
         List<Key> left =
         [
             .. now.Where(t => _before.TryGetValue(t.Key, out var version) && version == t.Value).Select(t => t.Key).Take(_size),

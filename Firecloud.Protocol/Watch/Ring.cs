@@ -1,21 +1,23 @@
 namespace Firecloud.Protocol;
 
-/// <summary>The last entries of a list that grows for ever, by their places in it.</summary>
+/// <summary>
+/// A growable ring buffer that holds the most recent entries of an unbounded sequence, indexed by their position in the sequence.
+/// </summary>
 internal sealed class Ring<T>
 {
     private const int LeastRoom = 16;
 
     private T[] _items = new T[LeastRoom];
 
-    /// <summary>The place of the oldest entry that is kept.</summary>
+    /// <summary>Gets the position of the oldest retained entry.</summary>
     public long First { get; private set; }
 
-    /// <summary>The place that the next entry gets.</summary>
+    /// <summary>Gets the position that the next added entry will have.</summary>
     public long Next { get; private set; }
 
     public int Count => (int)(Next - First);
 
-    /// <param name="place">From <see cref="First"/> to just before <see cref="Next"/>.</param>
+    /// <param name="place">The entry's position, from <see cref="First"/> (inclusive) to <see cref="Next"/> (exclusive).</param>
     public ref readonly T this[long place] => ref _items[place & _items.Length - 1];
 
     public void Add(in T item)
@@ -25,7 +27,7 @@ internal sealed class Ring<T>
         _items[Next++ & _items.Length - 1] = item;
     }
 
-    /// <summary>An entry is not needed any more; its place stays.</summary>
+    /// <summary>Resets the entry at a position to the default value without changing any positions.</summary>
     public void Clear(long place) => _items[place & _items.Length - 1] = default!;
 
     public void RemoveFirst()
@@ -34,14 +36,14 @@ internal sealed class Ring<T>
         _items[First++ & _items.Length - 1] = default!;
     }
 
-    /// <summary>Forgets everything; the next entry gets this place.</summary>
+    /// <summary>Removes all entries and sets the position of the next entry.</summary>
     public void BeginAt(long place)
     {
         Array.Clear(_items);
         First = Next = place;
     }
 
-    /// <summary>Gives room back while less than a quarter of it is used.</summary>
+    /// <summary>Shrinks the buffer while less than a quarter of its capacity is used.</summary>
     public void TrimExcess()
     {
         while (_items.Length > LeastRoom && Count < _items.Length / 4)

@@ -1,14 +1,15 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Shares a bounded number of places among clients, without taking one away from anybody. A client gets another while it has
-/// fewer than are free, so at most half of all. The clients of one machine together get at most seven eighths.
+/// Divides a fixed number of slots fairly among clients, without preemption. A client gets another slot only while it holds fewer
+/// slots than are free, which limits it to half of the capacity. All clients on one machine together get at most seven eighths.
 /// </summary>
-/// <param name="places">All there are.</param>
-/// <remarks>Dynamic thresholds: Choudhury and Hahne 1998.</remarks>
+/// <param name="places">The total number of slots.</param>
+/// <remarks>The algorithm is the dynamic threshold scheme of Choudhury and Hahne (1998).</remarks>
 internal sealed class Shares(int places)
 {
-    private const int OfMachine = 7; // times what is free
+    // The clients on one machine may hold up to this multiple of the number of free slots.
+    private const int OfMachine = 7;
 
     private readonly Dictionary<Requester, int> _byClient = [];
     private readonly Dictionary<string, int> _byMachine = [];
@@ -16,19 +17,19 @@ internal sealed class Shares(int places)
 
     private int Free => places - _taken;
 
-    /// <summary>Why a client gets no further place, for people; null where it gets one.</summary>
-    /// <param name="who">The client.</param>
-    /// <param name="what">What takes the places, in the plural.</param>
+    /// <summary>Returns an error message if the client cannot get another slot, or null if it can.</summary>
+    /// <param name="who">The client that requests a slot.</param>
+    /// <param name="what">The plural name of the limited resource, for the error message.</param>
     public string? WhyNot(Requester who, string what)
     {
         var (own, ofMachine) = (_byClient.GetValueOrDefault(who), _byMachine.GetValueOrDefault(who.Host ?? ""));
         return own < Free && ofMachine < OfMachine * Free
             ? null
-            : $"This client has {own} {what} at this node, and its machine {ofMachine}. The other {Free} of {places} are kept for "
-                + "other clients. Ask another node, or watch a common prefix.";
+            : $"This client already has {own} {what} on this node, and its machine has {ofMachine}. The remaining {Free} of {places} are reserved for "
+                + "other clients. Use another node, or watch a common prefix.";
     }
 
-    /// <summary>How many more places a client would get, its machine aside.</summary>
+    /// <summary>Returns the number of additional slots that a client could get, ignoring the per-machine limit.</summary>
     public int RoomOf(Requester who) => Math.Max(0, (Free - _byClient.GetValueOrDefault(who) + 1) / 2);
 
     public void Take(Requester who) => Change(who, 1);

@@ -1,28 +1,33 @@
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Shares prefixes among the users of a server, which the <see cref="WatchHub"/> sees as one client. A prefix counts once for
-/// each user who follows it. Not for several threads at a time.
+/// Divides a quota of watched prefixes among the users of a server, because the <see cref="WatchHub"/> sees the whole server as
+/// one client. A prefix counts once for each user that subscribes to it. This class is not thread-safe.
 /// </summary>
-/// <param name="places">All there are; one user gets half at most.</param>
+/// <param name="places">The total number of prefixes. One user gets at most half of them.</param>
 internal sealed class UserPrefixes(int places)
 {
-    /// <summary>A prefix counts for so long after it was left, as the hub keeps its channel meanwhile.</summary>
+    /// <summary>
+    /// The time for which a prefix still counts after it was released, in milliseconds, because the hub keeps its channel for
+    /// that long.
+    /// </summary>
     public const int CountsOnMs = WatchChannels.LeftAfterMs + 1000;
 
     private readonly Shares _shares = new(places);
     private readonly Dictionary<(Requester User, string Prefix), (int Followers, long LeftMs)> _held = [];
 
-    /// <summary>One connection of a user follows prefixes: all of them, or none.</summary>
-    /// <returns>Why it can't, for people; null where it does.</returns>
+    /// <summary>
+    /// Acquires quota for the prefixes that one connection of a user subscribes to. Either all prefixes are acquired or none.
+    /// </summary>
+    /// <returns>Null on success, otherwise an error message.</returns>
     public string? Take(Requester user, IReadOnlyCollection<string> prefixes, long nowMs)
     {
         ForgetLeft(nowMs);
         var (wanted, room) = (prefixes.Count(p => !_held.ContainsKey((user, p))), _shares.RoomOf(user));
         if (wanted > room)
         {
-            return $"This user may follow {room} more prefixes at this node, not {wanted}. It gets at most half of {places}, and "
-                + $"each counts for {CountsOnMs} ms after it was left. Ask another node, or follow a common prefix.";
+            return $"This user can subscribe to {room} more prefixes on this node, but requested {wanted}. A user gets at most half of {places}, and "
+                + $"a prefix still counts for {CountsOnMs} ms after it is released. Use another node, or subscribe to a common prefix.";
         }
         foreach (var prefix in prefixes)
         {
@@ -33,7 +38,7 @@ internal sealed class UserPrefixes(int places)
         return null;
     }
 
-    /// <summary>It leaves what it has taken.</summary>
+    /// <summary>Releases the prefixes that one connection of a user has acquired.</summary>
     public void Give(Requester user, IEnumerable<string> prefixes, long nowMs)
     {
         foreach (var prefix in prefixes)

@@ -1,16 +1,22 @@
 namespace Firecloud.Protocol;
 
-/// <summary>The channels of a node, by prefix or key, and who may have how many of them.</summary>
-/// <param name="limits">Bounds.</param>
+/// <summary>Holds a node's watch channels, indexed by prefix or key, and enforces the per-client quotas.</summary>
+/// <param name="limits">The node's watch limits.</param>
 internal sealed class WatchChannels(WatchLimits limits)
 {
-    /// <summary>The channel of one key is forgotten when nobody has asked for so long: locks come and go.</summary>
+    /// <summary>
+    /// The idle time after which a single-key channel is removed, in milliseconds. It is short, because such channels mostly
+    /// serve short-lived locks.
+    /// </summary>
     public const int OneKeyKeptMs = 10_000;
 
-    /// <summary>And that of a prefix.</summary>
+    /// <summary>The idle time after which a prefix channel is removed, in milliseconds.</summary>
     public const int KeptMs = 60_000;
 
-    /// <summary>And either, where its place is needed: who still watches asks every two seconds.</summary>
+    /// <summary>
+    /// The idle time after which any channel can be evicted to make space, in milliseconds. An active watcher sends a request
+    /// every two seconds.
+    /// </summary>
     public const int LeftAfterMs = 3000;
 
     private readonly List<WatchChannel> _all = [];
@@ -18,23 +24,26 @@ internal sealed class WatchChannels(WatchLimits limits)
     private readonly Dictionary<byte[], WatchChannel> _byKey = new(BytesComparer.Instance);
     private readonly Shares _opened = new(limits.Channels);
     private readonly Shares _waiting = new(limits.Watchers);
-    private int[] _lengths = []; // of the prefixes, each once
+    private int[] _lengths = []; // The distinct lengths of the watched prefixes.
 
     public IReadOnlyList<WatchChannel> All => _all;
 
-    /// <summary>See <see cref="WatchHub.Answers"/>.</summary>
+    /// <summary>Gets the responses to send to watchers. See <see cref="WatchHub.Answers"/>.</summary>
     public List<(object Asker, object Answer)> Answers { get; } = [];
 
     private long BytesOfEach => limits.Bytes / _all.Count;
 
     public WatchChannel? Find(WatchQuestion question) => TableOf(question.IsOneKey).GetValueOrDefault(question.Prefix);
 
-    /// <summary>Lets a question wait until its <see cref="Reply"/>, or refuses it at once.</summary>
+    /// <summary>
+    /// Admits a watch request and returns true, or queues a rejection and returns false. An admitted request holds quota until
+    /// <see cref="Reply"/> is called.
+    /// </summary>
     public bool Admit(WatchQuestion question, Watcher asker, long nowMs)
     {
         var why =
             question.Prefix.Length > limits.Prefix
-                ? $"The prefix has {question.Prefix.Length} bytes; keys have at most {limits.Prefix}."
+                ? $"The prefix has {question.Prefix.Length} bytes, but the maximum key length is {limits.Prefix} bytes."
                 : _waiting.WhyNot(asker.From, "watches");
         if (Find(question) is null)
             why ??= MakeRoom(asker.From, nowMs);
@@ -45,14 +54,14 @@ internal sealed class WatchChannels(WatchLimits limits)
         return why is null;
     }
 
-    /// <summary>Answers a question that was admitted.</summary>
+    /// <summary>Queues the response to an admitted request and releases the request's quota.</summary>
     public void Reply(Watcher asker, object answer)
     {
         _waiting.Give(asker.From);
         Answers.Add((asker.ReplyTo, answer));
     }
 
-    /// <summary>Sends everybody who waits at a channel to another node.</summary>
+    /// <summary>Rejects all pending requests of a channel, so that the watchers move to another node.</summary>
     public void Refuse(WatchChannel channel, string why)
     {
         var refusal = new Wire.AdminReply(false, why);
@@ -72,7 +81,7 @@ internal sealed class WatchChannels(WatchLimits limits)
         FindLengths();
     }
 
-    /// <summary>Forgets those that nobody has asked for lately.</summary>
+    /// <summary>Removes the channels that have not been requested recently.</summary>
     public void ForgetUnused(long nowMs) => Forget(c => nowMs - c.AskedMs >= (c.IsOneKey ? OneKeyKeptMs : KeptMs));
 
     public bool Has(Key key)
@@ -86,7 +95,7 @@ internal sealed class WatchChannels(WatchLimits limits)
         return _byKey.ContainsKey(key.Bytes);
     }
 
-    /// <summary>Tells all of them that the key belongs to.</summary>
+    /// <summary>Publishes a key's state on every channel that covers the key.</summary>
     public void Tell(in WatchedState state)
     {
         var byPrefix = _byPrefix.GetAlternateLookup<ReadOnlySpan<byte>>();
@@ -98,10 +107,11 @@ internal sealed class WatchChannels(WatchLimits limits)
         _byKey.GetValueOrDefault(state.Key.Bytes)?.Tell(state, BytesOfEach);
     }
 
-    // Null, or why there is no room. What nobody watches any more keeps nobody out.
+    // Returns null if the client may open another channel, otherwise an error message. Idle channels are evicted first, so that
+    // they do not block new watches.
     private string? MakeRoom(Requester who, long nowMs)
     {
-        const string what = "different keys and prefixes";
+        const string what = "distinct watched keys and prefixes";
         if (_opened.WhyNot(who, what) is not null)
             Forget(c => c.IsUnused && nowMs - c.AskedMs >= LeftAfterMs);
         return _opened.WhyNot(who, what);
@@ -111,7 +121,7 @@ internal sealed class WatchChannels(WatchLimits limits)
     {
         foreach (var channel in _all.FindAll(which))
         {
-            Refuse(channel, "This node could not answer in time. Ask another one.");
+            Refuse(channel, "This node could not respond to the watch request in time. Use another node.");
             TableOf(channel.IsOneKey).Remove(channel.Prefix);
             _opened.Give(channel.OpenedBy);
         }

@@ -1,56 +1,66 @@
-// WatchHub.cs - tells who watches keys at one node what has changed (protocol.md section 12).
+// Notifies the watchers on one node of changed keys (see watches in docs/protocol.md).
 //
-// HOW       It follows the logs of all members. An entry is only a hint: the key is got, as any client gets it, and what that
-//           returns is told. So only chosen values are told, in their order for each key, whoever owns the shard.
-// COMPLETE  A watcher starts by reading its keys from a quorum. A write that this read did not return is logged later by each
-//           member of that quorum. Quorums intersect, so the hub receives the write from any quorum of members whose logs it
-//           has followed without losing entries since the read (the watch quorum). If no such quorum remains, all watchers
-//           receive a gap and read their keys again.
-// INPUTS    questions of watchers, pieces of logs, results of gets, ticks. Each may come late, twice or never, but for results.
-// OUTPUTS   Questions to members, Gets, Answers: the driver takes them after each input.
+// The hub polls the change logs of all members. A log entry is only a hint, so the hub reads the key with a normal get and
+// publishes the result. Watchers therefore see only chosen values, in order for each key, regardless of which node owns the
+// shard.
+//
+// A watcher starts by reading its keys from a quorum. A write that this read did not return is logged later by each member of
+// that quorum. Quorums intersect, so the hub receives the write from any quorum of members whose logs it has polled without
+// missing entries since the read (the watch quorum). If no such quorum remains, all watchers receive a gap event and read their
+// keys again.
+//
+// Watch requests and log pages may be delayed, duplicated or lost, but each get has exactly one result. The hosting actor drains
+// the output lists after each input.
 namespace Firecloud.Protocol;
 
-/// <summary>Bounds of one node's watchers.</summary>
-/// <param name="Bytes">Of states that are kept for them.</param>
+/// <summary>The limits for the watches on one node.</summary>
+/// <param name="Bytes">The maximum total size of the key states that are buffered for watchers, in bytes.</param>
 internal sealed record WatchLimits(long Bytes)
 {
-    /// <summary>Bytes of a prefix: as long as a key may be.</summary>
+    /// <summary>Gets the maximum length of a prefix in bytes, which equals the maximum key length.</summary>
     public int Prefix { get; init; } = 1024;
 
-    /// <summary>Questions that wait at one time.</summary>
+    /// <summary>Gets the maximum number of concurrently pending watch requests.</summary>
     public int Watchers { get; init; } = 16 * 1024;
 
-    /// <summary>Different keys and prefixes at one time.</summary>
+    /// <summary>Gets the maximum number of distinct keys and prefixes that can be watched concurrently.</summary>
     public int Channels { get; init; } = 1024;
 
-    /// <summary>Keys under way; more are a gap.</summary>
+    /// <summary>
+    /// Gets the maximum number of changed keys that are waiting to be read. If the limit is exceeded, watchers receive a gap
+    /// event.
+    /// </summary>
     public int Pending { get; init; } = 128 * 1024;
 
-    /// <summary>Gets at one time.</summary>
+    /// <summary>Gets the maximum number of concurrent reads of changed keys.</summary>
     public int Gets { get; init; } = 512;
 }
 
-/// <summary>Follows the members' logs for as long as somebody watches.</summary>
-/// <param name="configuration">The cluster.</param>
-/// <param name="self">This node's member index.</param>
-/// <param name="limits">Bounds.</param>
-/// <param name="random">For the numbers of channels.</param>
-/// <param name="rules">For tests; the protocol's where null.</param>
+/// <summary>Polls the members' change logs and notifies watchers, for as long as the node has any watchers.</summary>
+/// <param name="configuration">The cluster configuration.</param>
+/// <param name="self">The member index of the local node.</param>
+/// <param name="limits">The node's watch limits.</param>
+/// <param name="random">The random source for channel IDs.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class WatchHub(Configuration configuration, int self, WatchLimits limits, Random random, Rules? rules = null)
 {
-    private const long SilentMs = 3000; // a member answers within half of it
+    private const long SilentMs = 3000; // A healthy member responds to a poll within half of this time.
     private const long AnswerAfterMs = 2000;
-    private const long RestMs = 20; // before a member is asked again that has told only of keys that nobody watches
-    private const int QuickTries = 8; // gets of one key, each after twice the time; further ones go with the ticks
-    private const long PauseMs = 5; // between two answers to one watcher
-    private const int WatchersPerMs = 20; // more of them wait longer
-    private const long AnswerMs = 200; // that members in reach have, before somebody begins without them
+    // The delay before the next poll of a member whose last response contained only unwatched keys.
+    private const long RestMs = 20;
+    // The number of reads of one key that use a short exponential backoff. Later retries run on the regular tick.
+    private const int QuickTries = 8;
+    private const long PauseMs = 5; // The minimum interval between two responses to one watcher.
+    // The interval between responses grows by 1 ms for this many waiting watchers.
+    private const int WatchersPerMs = 20;
+    // The time that a starting watcher waits for all reachable members before it continues with only a quorum.
+    private const long AnswerMs = 200;
     private const long SettleMs = 1000;
 
-    // How long the hub keeps polling a key that has no record, measured from the key's latest log entry.
+    // The time for which the hub keeps polling a key that has no record, measured from the key's latest log entry.
     private const long PollAbsentMs = 5000;
     private const int MostTold = 64 * 1024;
-    private const int MostMissed = 1 << 20; // bytes of keys in one answer
+    private const int MostMissed = 1 << 20; // The maximum total size of the missed keys in one response.
 
     private readonly Rules _rules = rules ?? Rules.Protocol;
     private readonly ChangeFeed[] _feeds = [.. Enumerable.Range(0, Votes.MaxMembers).Select(_ => new ChangeFeed())];
@@ -60,26 +70,32 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private readonly Dictionary<Key, Told> _told = [];
     private readonly Ring<Key> _toldOrder = new();
     private Configuration _configuration = configuration;
-    private WatchToken? _firstToken; // from where members are followed that are not yet
+    // The first watcher's resume token, which gives the start position for each log that has not been polled yet.
+    private WatchToken? _firstToken;
     private uint _reachable;
     private ulong _nonce;
     private int _getting;
     private long _beganMs = -1;
-    private long? _refusedMs; // since when no key could be read
+    private long? _refusedMs; // The time since which every read has failed, or null if the last read succeeded.
 
-    /// <summary>Questions to members.</summary>
+    /// <summary>Gets the change log poll requests to send to members.</summary>
     public List<(int Member, ChangesQuestion Question)> Questions { get; } = [];
 
-    /// <summary>Keys to be got; each result comes to <see cref="OnGot"/>.</summary>
+    /// <summary>Gets the keys that the hosting actor must read. Each result must be passed to <see cref="OnGot"/>.</summary>
     public List<Key> Gets { get; } = [];
 
-    /// <summary>Answers to watchers: a <see cref="WatchAnswer"/>, the same object for those who are told the same, or a refusal.</summary>
+    /// <summary>
+    /// Gets the responses to send to watchers. Each is a <see cref="WatchAnswer"/> or a rejection. Watchers at the same position
+    /// share one response object.
+    /// </summary>
     public List<(object Asker, object Answer)> Answers => _channels.Answers;
 
-    /// <summary>Nobody watches.</summary>
+    /// <summary>Gets a value indicating whether the node has no watchers.</summary>
     public bool IsIdle => _beganMs < 0;
 
-    /// <summary>Something waits for a time that is milliseconds away.</summary>
+    /// <summary>
+    /// Gets a value indicating whether work is due within milliseconds, so that the hosting actor should tick more often.
+    /// </summary>
     public bool IsBusy =>
         _pending.Values.Any(p => p.Tries <= QuickTries)
         || Members(f => f.RestsUntilMs is not null) != 0
@@ -91,7 +107,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private bool HasWatchers => _channels.All.Any(c => c.IsOpen);
 
-    /// <summary>The cluster has decided anew of its members.</summary>
+    /// <summary>Switches to a new cluster configuration and resets the feeds of the member slots that have changed.</summary>
     public void Adopt(Configuration next, long nowMs)
     {
         for (var i = 0; i < _feeds.Length; i++)
@@ -107,18 +123,19 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             Check(nowMs);
     }
 
-    /// <summary>Members that can be asked. Bit i is member i.</summary>
+    /// <summary>Sets the bit mask of the reachable members. Bit i represents member i.</summary>
     public void SetReachable(uint members)
     {
         for (var i = 0; i < _feeds.Length; i++)
         {
             if (((members & ~_reachable) >> i & 1) != 0)
-                _feeds[i].AskedMs = null; // what was under way may be lost
+                // A request that was sent before the member became reachable may have been lost.
+                _feeds[i].AskedMs = null;
         }
         _reachable = members;
     }
 
-    /// <summary>Somebody watches, or goes on.</summary>
+    /// <summary>Handles a request that starts or continues a watch.</summary>
     public void OnQuestion(WatchQuestion question, object replyTo, long nowMs, Requester from = default)
     {
         var asker = new Watcher(replyTo, from);
@@ -140,7 +157,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             Open(channel, asker, question.Token, nowMs);
     }
 
-    /// <summary>A member has answered.</summary>
+    /// <summary>Handles a page of a member's change log.</summary>
     public void OnChanges(ChangesAnswer answer, long nowMs)
     {
         if (IsIdle || answer.From >= _configuration.Members.Count)
@@ -157,7 +174,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         foreach (var change in answer.Changes.Skip((int)Math.Min(known, int.MaxValue)))
             Consider(feed, feed.Add(change), change);
-        // Else one idle watcher would cost each batch of others' writes eight more messages.
+        // The next poll is delayed, because an idle watcher would otherwise add eight messages to every batch of unrelated
+        // writes.
         if (answer is { IsAll: true, Changes.Count: > 0 } && !answer.Changes.Any(c => _channels.Has(c.Key)))
             feed.RestsUntilMs = nowMs + RestMs;
         if (answer.IsAll)
@@ -177,7 +195,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         (page.After == 0 && nowMs - page.AgeMs <= _beganMs)
         || _firstToken?.Places.Contains(new LogPlace(page.From, page.Log, page.After)) == true;
 
-    /// <summary>A key was read, or could not be.</summary>
+    /// <summary>Handles the result of a read of a changed key, whether the read succeeded or failed.</summary>
     public void OnGot(Key key, in OperationResult result, long nowMs)
     {
         _getting--;
@@ -211,7 +229,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             pending.RetryAtMs = nowMs + Math.Min(500, 2L << Math.Min(pending.Tries++, QuickTries));
     }
 
-    /// <summary>Time passes.</summary>
+    /// <summary>Removes idle channels and retries the reads that are due.</summary>
     public void OnTick(long nowMs)
     {
         if (IsIdle)
@@ -231,7 +249,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
     }
 
-    /// <summary>Fills the outputs with what the inputs since the last call have led to.</summary>
+    /// <summary>Fills the output lists with the reads, poll requests and responses that are due.</summary>
     public void Flush(long nowMs)
     {
         if (IsIdle)
@@ -244,7 +262,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
         Ask(nowMs);
         var heard = Members(f => nowMs - f.HeardMs < SilentMs);
-        // Members that have started since count only for who begins after them, and those that are silent cover nobody's hole.
+        // Watchers must restart if the responding members without missing entries are no longer a quorum. A restarted member
+        // counts only for watchers that started after it, and an unresponsive member does not count at all.
         if (Votes.IsQuorum(heard) && !_rules.MayGoOn(Votes, Counting & heard))
             BeginAnew(nowMs);
         var isCutOff = (nowMs - _beganMs >= SilentMs && !Votes.IsQuorum(heard)) || nowMs - _refusedMs >= SilentMs;
@@ -275,7 +294,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
     }
 
-    // What is under way may be decided only after somebody has begun here.
+    // A new channel replays the recent log entries, because a write that is in flight may be chosen after the watcher has
+    // started.
     private void LookBack(WatchChannel channel)
     {
         foreach (var feed in _feeds)
@@ -292,13 +312,13 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     {
         channel.Openings.Add(new WatchOpening(asker, token, channel.Next, _nonce + 1, nowMs));
         foreach (var feed in _feeds)
-            feed.AskedMs = null; // ask again, for an answer at once
+            feed.AskedMs = null; // Force a new poll, which requests an immediate response.
     }
 
     private void Consider(ChangeFeed feed, long place, in Change change)
     {
-        // Ignore entries from members that do not count towards the watch quorum. The members that count log every change between
-        // them, and the log of a restarted member would only add old changes that it copies by anti-entropy.
+        // Entries from members outside the watch quorum are ignored. The members in the quorum together log every change, and the
+        // log of a restarted member would only add old changes copied by anti-entropy.
         if (!feed.Counts || ReservedKeys.Contains(change.Key) || !_channels.Has(change.Key))
             return;
         if (_told.TryGetValue(change.Key, out var told) && _rules.ReportedUpTo(told.Chosen, told.Abandoned) >= change.Version)
@@ -343,14 +363,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         _channels.Tell(state);
     }
 
-    // Some member is not followed any more as it was.
+    // Restarts all watchers if the members without missing log entries no longer form a quorum.
     private void Check(long nowMs)
     {
         if (HasWatchers && !_rules.MayGoOn(Votes, Counting))
             BeginAnew(nowMs);
     }
 
-    // Something may have been missed: everybody begins again, and so do the members that are followed.
+    // Restarts all watchers, because changes may have been missed. Every member whose log is being polled counts towards the
+    // watch quorum again.
     private void BeginAnew(long nowMs)
     {
         _beganMs = nowMs;
@@ -378,7 +399,8 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             if (question.After == channel.Next && nowMs - since < AnswerAfterMs)
                 waiting[kept++] = waiting[i];
             else if (!channel.Has(question.Channel, question.After))
-                Open(channel, asker, question.Token, nowMs); // more has changed while he waited than is kept
+                // The watcher's position is no longer buffered, so the watcher must restart from its token.
+                Open(channel, asker, question.Token, nowMs);
             else
             {
                 if (!(answers ??= []).TryGetValue(question.After, out var answer))
@@ -398,11 +420,11 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
             var answered = Members(f => f.AnsweredNonce >= opening.Nonce && nowMs - f.HeardMs < SilentMs);
             if (!_rules.MayGoOn(Votes, answered & Counting))
                 continue;
-            // The more members a token names, the more may die before it is of no use.
+            // The hub waits briefly for all reachable members, because a token that covers more members survives more failures.
             var waitedMs = nowMs - opening.SinceMs;
             if ((_reachable & ~answered) != 0 && waitedMs < AnswerMs)
                 continue;
-            // What was written before is told before he begins, or he would take it for a change.
+            // Earlier writes are published before the watcher starts, so that the watcher does not mistake them for new changes.
             opening.UnderWay ??= [.. _pending.Values.Where(p => channel.Covers(p.Key))];
             if (opening.UnderWay.Exists(p => !p.IsSettled) && waitedMs < SettleMs)
                 continue;
@@ -413,14 +435,15 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
         }
     }
 
-    // Keys that may have changed since a token; null where that can't be said. A quorum has told what it had accepted when he
-    // came, and what was told here since then may have come from others.
+    // Returns the keys that may have changed since the watcher's resume token, or null if they cannot be determined. The result
+    // combines the logs of a quorum with the keys published since the request arrived, which may have come from other members.
     private List<Key>? Missed(WatchChannel channel, WatchOpening opening, uint answered)
     {
         var (covered, keys) = (0u, channel.Has(channel.Number, opening.After) ? channel.KeysFrom(opening.After) : null);
         if (keys is null)
             return null;
-        // A get that began here before he came may yet tell what is older than he knows, unless he has read the key himself.
+        // Unsettled keys are included, because a read that started before the watcher arrived may publish an older state than the
+        // watcher has seen. The watcher can detect that only if it reads the key itself.
         keys.UnionWith(opening.UnderWay!.Where(p => !p.IsSettled).Select(p => p.Key));
         foreach (var place in opening.Token!.Places.Where(p => (answered >> p.Member & 1) != 0))
         {
@@ -440,7 +463,7 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
     private void Refuse(WatchChannel channel, uint heard) =>
         _channels.Refuse(
             channel,
-            $"This node hears of changes from members with {Votes.Of(heard)} of {Votes.Quorum} votes needed, and can't read what has changed. Ask another one."
+            $"This node cannot track changes. It receives change logs from members with {Votes.Of(heard)} votes ({Votes.Quorum} are required), or its reads are failing. Use another node."
         );
 
     private WatchToken Token()
@@ -475,10 +498,12 @@ internal sealed class WatchHub(Configuration configuration, int self, WatchLimit
 
     private ulong DrawNumber() => (ulong)random.NextInt64(1, long.MaxValue);
 
-    /// <summary>What was told last of a key.</summary>
-    /// <param name="Chosen">Its record's version: older ones are settled.</param>
-    /// <param name="Abandoned">The newest logged version for which the hub stopped polling. It may still be chosen.</param>
-    /// <param name="Version">Of the value, or of what removed it.</param>
-    /// <param name="IsThere">It had a value.</param>
+    /// <summary>The state of a key that was last published to watchers.</summary>
+    /// <param name="Chosen">The version of the last record read. Log entries up to this version are settled.</param>
+    /// <param name="Abandoned">
+    /// The newest logged version for which the hub stopped polling. That version may still be chosen.
+    /// </param>
+    /// <param name="Version">The version of the value, or of the write that deleted the value.</param>
+    /// <param name="IsThere">True if the key had a value.</param>
     private readonly record struct Told(EntryVersion Chosen, EntryVersion Abandoned, EntryVersion Version, bool IsThere);
 }

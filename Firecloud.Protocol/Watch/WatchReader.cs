@@ -1,30 +1,36 @@
-// WatchReader.cs - the side of who watches: which question comes next, what has to be read, and what is news.
+// The client side of a watch, which determines the next request, the keys to read and the changes to report.
 //
-// WHY       A node tells what it has read, and who watches reads keys himself where he has missed something. Both reads may
-//           pass each other: what a node tells a little later may be older than what was read here.
+// The node publishes the results of its reads, while the watcher reads keys itself after missing changes. These reads can race,
+// so a state that the node publishes later may be older than the state that the watcher has already read.
 namespace Firecloud.Protocol;
 
-/// <summary>Puts answers and own reads in order, so that no key goes back.</summary>
-/// <param name="first">What is watched, and what is known already.</param>
-/// <param name="rules">For tests; the protocol's where null.</param>
+/// <summary>Orders a node's watch responses and the watcher's own reads, so that no key reverts to an older state.</summary>
+/// <param name="first">The initial request, which specifies the watched keys and any resume token.</param>
+/// <param name="rules">The protocol rules, which tests can override. Null selects the production rules.</param>
 internal sealed class WatchReader(WatchQuestion first, Rules? rules = null)
 {
-    private const long UnsureMs = 5000; // a node's get ends before that
+    // A read on the node times out within this time, so an older state cannot arrive later than this.
+    private const long UnsureMs = 5000;
 
     private readonly Dictionary<Key, (EntryVersion Version, long AtMs)> _read = [];
     private long? _listedMs;
 
-    /// <summary>What to ask next, once everything of the last answer is read.</summary>
+    /// <summary>Gets the next request, which the caller sends after it has read all keys required by the last response.</summary>
     public WatchQuestion Question { get; private set; } = first;
 
-    /// <summary>Whether any key may have been missed before this answer, so that all have to be read now.</summary>
+    /// <summary>
+    /// Returns true if changes of unknown keys may have been missed before this response, so that all watched keys must be read
+    /// again.
+    /// </summary>
     public bool MustList(WatchAnswer answer) =>
         answer is { Begins: true, Missed: null } && (rules ?? Rules.Protocol).ListsAfterBeginning(_listedMs is not null);
 
-    /// <summary>Takes an answer.</summary>
-    /// <param name="answer">The answer.</param>
-    /// <param name="nowMs">Milliseconds of any clock that does not go back.</param>
-    /// <returns>What to tell, and the keys to be read; what the answer says that he missed is among them.</returns>
+    /// <summary>Processes a watch response from the node.</summary>
+    /// <param name="answer">The watch response.</param>
+    /// <param name="nowMs">The current time of a monotonic clock, in milliseconds.</param>
+    /// <returns>
+    /// The states to report, and the keys that the caller must read, including those that the response lists as missed.
+    /// </returns>
     public (IReadOnlyList<WatchedState> News, IReadOnlyList<Key> ToRead) Take(WatchAnswer answer, long nowMs)
     {
         Question = Question with { Channel = answer.Channel, After = answer.UpTo, Token = answer.Token ?? Question.Token };
@@ -46,16 +52,16 @@ internal sealed class WatchReader(WatchQuestion first, Rules? rules = null)
         return (news, toRead);
     }
 
-    /// <summary>All keys were read, because some may have been missed.</summary>
+    /// <summary>Records that the caller has read all watched keys after a possible gap.</summary>
     public void OnListed(long nowMs)
     {
         _listedMs = nowMs;
         _read.Clear();
     }
 
-    /// <summary>A key was read.</summary>
-    /// <param name="key">The key.</param>
-    /// <param name="version">Of its value, or of what removed it.</param>
-    /// <param name="nowMs">When.</param>
+    /// <summary>Records that the caller has read a key.</summary>
+    /// <param name="key">The key that was read.</param>
+    /// <param name="version">The version of the value, or of the write that deleted the value.</param>
+    /// <param name="nowMs">The time of the read on a monotonic clock, in milliseconds.</param>
     public void OnRead(Key key, EntryVersion version, long nowMs) => _read[key] = (version, nowMs);
 }

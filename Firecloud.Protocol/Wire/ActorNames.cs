@@ -1,14 +1,17 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Where messages go: names of a node's actors, below /user.</summary>
+/// <summary>The names of a node's actors under <c>/user</c>, which are used to address messages.</summary>
 public static class ActorNames
 {
-    /// <summary>The node's actor; the others are below it.</summary>
+    /// <summary>The name of the node's root actor, which is the parent of the other actors.</summary>
     public const string Node = "firecloud";
 
-    /// <summary>The one that clients write to.</summary>
+    /// <summary>The name of the actor that receives client requests.</summary>
     public const string Clients = "clients";
 
-    /// <summary>The one that backups read from. Not among the clients' paths: who may read everything is an operator.</summary>
+    /// <summary>
+    /// The name of the actor that serves scans for backups. Clients cannot address it, because reading all keys requires operator
+    /// rights.
+    /// </summary>
     public const string Scans = "scans";
 }

@@ -5,27 +5,29 @@ using System.Text;
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Bytes that are not what their reader expects. A frame of them is dropped and counted; a store or a backup is refused.
+/// Thrown when binary data does not have the expected format. A malformed frame is dropped and counted, and a malformed store or
+/// backup is rejected.
 /// </summary>
 internal sealed class MalformedBytesException : Exception
 {
-    /// <summary>Creates the exception without a message.</summary>
+    /// <summary>Initializes the exception without a message.</summary>
     public MalformedBytesException() { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">What was wrong, with the value.</param>
+    /// <summary>Initializes the exception with a message.</summary>
+    /// <param name="message">A description of the problem, including the invalid value.</param>
     public MalformedBytesException(string message)
         : base(message) { }
 
-    /// <summary>Creates the exception around another one.</summary>
-    /// <param name="message">What was wrong, with the value.</param>
-    /// <param name="innerException">The cause.</param>
+    /// <summary>Initializes the exception with a message and an inner exception.</summary>
+    /// <param name="message">A description of the problem, including the invalid value.</param>
+    /// <param name="innerException">The exception that caused this exception.</param>
     public MalformedBytesException(string message, Exception innerException)
         : base(message, innerException) { }
 }
 
 /// <summary>
-/// Reads what <see cref="ByteWriter"/> wrote. Every length is checked against what is there before it sizes anything.
+/// Reads the encoding that <see cref="ByteWriter"/> produces. Every length is checked against the remaining input before anything
+/// is allocated.
 /// </summary>
 internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards)
 {
@@ -37,10 +39,10 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
 
     public readonly bool AtEnd => _rest.IsEmpty;
 
-    /// <summary>The byte that comes next, which is there.</summary>
+    /// <summary>Gets the next byte without consuming it. The input must not be at its end.</summary>
     public readonly byte Next => _rest[0];
 
-    /// <summary>What is not read yet.</summary>
+    /// <summary>Gets the bytes that have not been read yet.</summary>
     public readonly ReadOnlySpan<byte> Rest => _rest;
 
     public byte Byte()
@@ -57,14 +59,14 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
 
     private ulong LongVarint()
     {
-        const int last = 9; // that byte has one bit of the number
+        const int last = 9; // The tenth byte of a varint holds only one bit of a 64-bit number.
         var rest = _rest;
         var value = 0UL;
         for (var i = 0; i < rest.Length; i++)
         {
             var next = rest[i];
             if (i == last && next > 1)
-                throw new MalformedBytesException("A number is longer than 64 bits.");
+                throw new MalformedBytesException("A varint is longer than 64 bits.");
             value |= (ulong)(next & 0x7f) << 7 * i;
             if (next >= 0x80)
                 continue;
@@ -80,13 +82,13 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
         return (long)(value >> 1) ^ -(long)(value & 1);
     }
 
-    /// <summary>When a value expires, and how long a lease lasts; 0 is none.</summary>
+    /// <summary>Reads an expiration time and a lease duration, both in milliseconds. The value 0 means none.</summary>
     public long Expiry(out long leaseMs)
     {
         var at = Signed();
         leaseMs = at < 0 ? (long)Varint() : 0;
         return at == long.MinValue || (at < 0 && leaseMs <= 0)
-            ? throw new MalformedBytesException($"A lease of {leaseMs} ms.")
+            ? throw new MalformedBytesException($"The lease duration of {leaseMs} ms or its expiration time is invalid.")
             : Math.Abs(at);
     }
 
@@ -101,7 +103,7 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
 
     public byte[] Bytes() => Span().ToArray();
 
-    /// <summary>The same, not copied.</summary>
+    /// <summary>Reads a length-prefixed byte sequence without copying it.</summary>
     public ReadOnlySpan<byte> Span() => Take(Varint());
 
     public byte[]? Optional()
@@ -112,51 +114,54 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
 
     public string Text() => Encoding.UTF8.GetString(Bytes());
 
-    /// <summary>A count of things of at least <paramref name="size"/> bytes each.</summary>
+    /// <summary>
+    /// Reads an item count and checks that the remaining input can hold that many items of at least <paramref name="size"/> bytes
+    /// each.
+    /// </summary>
     public int Count(int size)
     {
         var count = Varint();
         if (count > (ulong)(_rest.Length / size))
-            throw new MalformedBytesException($"{count} items don't fit into {_rest.Length} bytes.");
+            throw new MalformedBytesException($"The item count {count} is too large for the remaining {_rest.Length} bytes.");
         return (int)count;
     }
 
     public int Member()
     {
         var member = Byte();
-        return member < members ? member : throw new MalformedBytesException($"Member {member} of {members}.");
+        return member < members ? member : throw new MalformedBytesException($"Member index {member} is out of range for {members} members.");
     }
 
     public int Shard()
     {
         var shard = Varint();
-        return shard < (ulong)shards ? (int)shard : throw new MalformedBytesException($"Shard {shard} of {shards}.");
+        return shard < (ulong)shards ? (int)shard : throw new MalformedBytesException($"Shard {shard} is out of range for {shards} shards.");
     }
 
     public Key Key()
     {
         var bytes = Bytes();
-        return bytes.Length > 0 ? new Key(bytes) : throw new MalformedBytesException("An empty key.");
+        return bytes.Length > 0 ? new Key(bytes) : throw new MalformedBytesException("A key must not be empty.");
     }
 
-    /// <summary>A number of 31 bits.</summary>
+    /// <summary>Reads a varint that must fit into a non-negative 32-bit integer.</summary>
     public int Number()
     {
         var number = Varint();
-        return number <= int.MaxValue ? (int)number : throw new MalformedBytesException($"{number} is out of range.");
+        return number <= int.MaxValue ? (int)number : throw new MalformedBytesException($"The number {number} is out of range for a 32-bit integer.");
     }
 
-    /// <summary>Which life of a member.</summary>
+    /// <summary>Reads a member's incarnation number.</summary>
     public long Life()
     {
         var life = Varint();
-        return life <= Lives.Last ? (long)life : throw new MalformedBytesException($"Life {life}.");
+        return life <= Lives.Last ? (long)life : throw new MalformedBytesException($"Incarnation number {life} is out of range.");
     }
 
     public uint Epoch()
     {
         var epoch = Varint();
-        return epoch <= uint.MaxValue ? (uint)epoch : throw new MalformedBytesException($"Epoch {epoch}.");
+        return epoch <= uint.MaxValue ? (uint)epoch : throw new MalformedBytesException($"Epoch {epoch} is out of range for a 32-bit epoch.");
     }
 
     public Ballot Ballot()
@@ -165,13 +170,15 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
         return epoch == 0 ? Protocol.Ballot.None : new Ballot(epoch, BallotRound(), Member(), Fixed64());
     }
 
-    /// <summary>A ballot's round: at most <see cref="Ballot.LastRound"/>. No honest node comes near it.</summary>
+    /// <summary>
+    /// Reads a ballot's round, which must not exceed <see cref="Ballot.LastRound"/>. A correct node never approaches this limit.
+    /// </summary>
     public ulong BallotRound()
     {
         var round = Varint();
         return round <= Protocol.Ballot.LastRound
             ? round
-            : throw new MalformedBytesException($"Ballot round {round}, at most {Protocol.Ballot.LastRound} is allowed.");
+            : throw new MalformedBytesException($"Ballot round {round} exceeds the maximum of {Protocol.Ballot.LastRound}.");
     }
 
     public EntryVersion Version()
@@ -180,9 +187,14 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
         return ballot.IsNone ? Protocol.EntryVersion.None : new EntryVersion(ballot, Varint());
     }
 
-    /// <summary>Reads a version that a client may have made up, and goes on behind it also where it can't be.</summary>
-    /// <param name="version">What was read; <see cref="Protocol.EntryVersion.Never"/> where a part of it is out of range.</param>
-    /// <returns>False where it is out of range.</returns>
+    /// <summary>
+    /// Reads a version from an untrusted client. The bytes are consumed even if the version is out of range, so that decoding can
+    /// continue.
+    /// </summary>
+    /// <param name="version">
+    /// The version that was read, or <see cref="Protocol.EntryVersion.Never"/> if any component is out of range.
+    /// </param>
+    /// <returns>True if the version is in range.</returns>
     public bool TryVersion(out EntryVersion version)
     {
         var fits = TryBallot(out var ballot);
@@ -192,7 +204,10 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
         return fits;
     }
 
-    /// <summary>The same for a ballot; <see cref="Protocol.Ballot.None"/> where it is out of range.</summary>
+    /// <summary>
+    /// Reads a ballot from an untrusted client. If the ballot is out of range, the method returns false and sets it to
+    /// <see cref="Protocol.Ballot.None"/>.
+    /// </summary>
     public bool TryBallot(out Ballot ballot)
     {
         ballot = Protocol.Ballot.None;
@@ -208,29 +223,31 @@ internal ref struct ByteReader(ReadOnlySpan<byte> bytes, int members, int shards
 
     public RequestId Id() => new(Fixed64(), Varint());
 
-    /// <summary>A byte of flags. One that is not known here means something that must not be passed over.</summary>
-    /// <param name="known">All that there are.</param>
+    /// <summary>
+    /// Reads a flags byte. Unknown flags are rejected, because they may signal a meaning that must not be ignored.
+    /// </summary>
+    /// <param name="known">A bit mask of all supported flags.</param>
     public byte Flags(byte known)
     {
         var flags = Byte();
-        return (flags & ~known) == 0 ? flags : throw new MalformedBytesException($"Flags {flags}, known are {known}.");
+        return (flags & ~known) == 0 ? flags : throw new MalformedBytesException($"The flags value {flags} has bits outside the supported mask {known}.");
     }
 
-    /// <summary>A number of an enumeration whose values begin at 1.</summary>
+    /// <summary>Reads an enumeration value in the range from 1 to <paramref name="last"/>.</summary>
     public byte Kind(byte last)
     {
         var kind = Byte();
-        return kind >= 1 && kind <= last ? kind : throw new MalformedBytesException($"Kind {kind}, known are 1 to {last}.");
+        return kind >= 1 && kind <= last ? kind : throw new MalformedBytesException($"Enumeration value {kind} is outside the supported range of 1 to {last}.");
     }
 
     private ReadOnlySpan<byte> Take(ulong length)
     {
         if (length > (ulong)_rest.Length)
-            throw new MalformedBytesException($"{length} bytes announced, {_rest.Length} are there.");
+            throw new MalformedBytesException($"A length of {length} bytes was declared, but only {_rest.Length} bytes remain.");
         var bytes = _rest[..(int)length];
         _rest = _rest[(int)length..];
         return bytes;
     }
 
-    private static MalformedBytesException EndsEarly() => new("The bytes end within a value.");
+    private static MalformedBytesException EndsEarly() => new("The input ended in the middle of a value.");
 }

@@ -5,35 +5,36 @@ using System.Text;
 namespace Firecloud.Protocol;
 
 /// <summary>
-/// Writes the primitives of docs/wire-format.md: varints (LEB128), fixed numbers little-endian, bytes behind their length.
+/// Writes the primitive encodings of docs/wire-format.md, which are LEB128 varints, little-endian fixed-size numbers and
+/// length-prefixed byte sequences.
 /// </summary>
 /// <remarks>
-/// Its bounds are those of <see cref="ByteReader"/>: what can't be read back is not written, on the wire as on disk. Whoever
-/// writes has checked what came from outside, so a value beyond them is a broken invariant.
+/// The writer enforces the same bounds as <see cref="ByteReader"/>, so that it never produces data that cannot be read back.
+/// Callers validate external input first, so an out-of-range value is an invariant violation.
 /// </remarks>
 internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
 {
     private byte[] _buffer = new byte[capacity];
 
-    /// <summary>Members' numbers are below it.</summary>
+    /// <summary>Gets or sets the number of members, which is the exclusive upper bound for member indexes.</summary>
     public int Members { get; set; } = members;
 
     public int Shards => shards;
 
-    /// <summary>Bytes that it holds on to.</summary>
+    /// <summary>Gets the size of the internal buffer, in bytes.</summary>
     public int Capacity => _buffer.Length;
 
     public int Length { get; private set; }
 
     public byte[] ToArray() => Written.ToArray();
 
-    /// <summary>What is written so far; until the next write.</summary>
+    /// <summary>Gets the bytes written so far. The span is valid only until the next write.</summary>
     public ReadOnlySpan<byte> Written => _buffer.AsSpan(0, Length);
 
-    /// <summary>Begins anew, and keeps the room.</summary>
+    /// <summary>Discards the written bytes and keeps the buffer for reuse.</summary>
     public void Reset() => Length = 0;
 
-    /// <summary>Replaces the first eight bytes, which are there.</summary>
+    /// <summary>Overwrites the first eight bytes, which must already have been written.</summary>
     public void SetFirst64(ulong value) => BinaryPrimitives.WriteUInt64LittleEndian(_buffer, value);
 
     public void Byte(byte value)
@@ -54,7 +55,7 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
 
     public void Signed(long value) => Varint((ulong)(value << 1) ^ (ulong)(value >> 63));
 
-    /// <summary>When a value expires. That of a lease is negative, and followed by how long it lasts.</summary>
+    /// <summary>Writes an expiration time. For a lease, the time is negated and followed by the lease duration.</summary>
     public void Expiry(long at, long leaseMs)
     {
         Signed(leaseMs == 0 ? at : -at);
@@ -74,14 +75,16 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
         Raw(value);
     }
 
-    /// <summary>Bytes as they are, without their length.</summary>
+    /// <summary>Writes bytes without a length prefix.</summary>
     public void Raw(ReadOnlySpan<byte> value)
     {
         value.CopyTo(Room(value.Length));
         Length += value.Length;
     }
 
-    /// <summary>0 for null, else length + 1 and the bytes.</summary>
+    /// <summary>
+    /// Writes a nullable byte array. Null is encoded as 0, and any other array as its length plus one, followed by its bytes.
+    /// </summary>
     public void Optional(byte[]? value)
     {
         Varint(value is null ? 0 : (ulong)value.Length + 1);
@@ -91,14 +94,14 @@ internal sealed class ByteWriter(int members, int shards, int capacity = 1024)
 
     public void Text(string value) => Bytes(Encoding.UTF8.GetBytes(value));
 
-    /// <summary>A count, or another number of 31 bits.</summary>
+    /// <summary>Writes a non-negative 32-bit integer, such as a count, as a varint.</summary>
     public void Number(int value)
     {
         Invariant.That(value >= 0);
         Varint((ulong)value);
     }
 
-    /// <summary>Which life of a member: see <see cref="Lives"/>.</summary>
+    /// <summary>Writes a member's incarnation number. See <see cref="Lives"/>.</summary>
     public void Life(long value)
     {
         Invariant.That(value is >= 0 and <= Lives.Last);

@@ -1,6 +1,8 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Replica and replica: catching up; replica and owner: refreshing.</summary>
+/// <summary>
+/// Encodes and decodes the anti-entropy messages between replicas and the refresh requests from a replica to a shard owner.
+/// </summary>
 internal static class CatchUpCodec
 {
     public static void Write(ByteWriter writer, TreeQuestion m)
@@ -52,7 +54,7 @@ internal static class CatchUpCodec
         {
             leaves[i] = (reader.Shard(), reader.Byte());
             if (leaves[i].Item2 >= HashTree.Leaves)
-                throw new MalformedBytesException($"Leaf {leaves[i].Item2} of {HashTree.Leaves}.");
+                throw new MalformedBytesException($"Leaf index {leaves[i].Item2} is out of range for {HashTree.Leaves} Merkle tree leaves.");
         }
         return new VersionsQuestion(from, nonce, leaves);
     }

@@ -1,24 +1,26 @@
-// Codec.cs - messages to bytes and back: one codec for everything between nodes and clients. Layouts: docs/wire-format.md,
-// which changes with every file of this folder. Append only: kinds and flags are added, never reused; golden-bytes tests.
+// Encodes and decodes all messages between nodes and clients. The layouts are specified in docs/wire-format.md, which must be
+// updated with every change in this directory. Message kinds and flags may be added but never reused, and golden-byte tests
+// enforce this.
 //
-// A frame is: format (1 byte), kind (1 byte), cluster id (8 bytes, 0 for none), body. Decoding checks every length, member,
-// shard and kind, and the end.
-// EPOCHS   what members say to each other as members of one epoch names it from the second on, before the body (format 2), and is
-//          taken in that one only. What gateways and people say crosses epochs, and has format 1 in all of them.
+// A frame consists of the format (1 byte), the message kind (1 byte), the cluster ID (8 bytes, 0 for none) and the body. Decoding
+// validates every length, member index, shard and kind, and rejects trailing bytes.
+//
+// Most messages between members are valid only in the sender's epoch. After the first epoch, these messages use format 2, which
+// puts the epoch before the body. Messages from gateways and operators are valid across epochs and always use format 1.
 using System.Buffers.Binary;
 
 namespace Firecloud.Protocol.Wire;
 
 /// <summary>Encodes and decodes messages.</summary>
-/// <param name="members">Number of members; member indices are checked against it.</param>
-/// <param name="shards">Number of shards; shard numbers are checked against it.</param>
-/// <param name="epoch">The writer's.</param>
+/// <param name="members">The number of members, against which member indexes are validated.</param>
+/// <param name="shards">The number of shards, against which shard indexes are validated.</param>
+/// <param name="epoch">The sender's current epoch, which is written into epoch-scoped frames.</param>
 internal sealed class Codec(int members, int shards, uint epoch = Configuration.FirstEpoch)
 {
-    /// <summary>The first byte of a frame.</summary>
+    /// <summary>The format byte of a frame that has no epoch field.</summary>
     public const byte Format = 1;
 
-    /// <summary>The first byte of a frame that names its epoch.</summary>
+    /// <summary>The format byte of a frame that includes the sender's epoch.</summary>
     public const byte FormatOfEpoch = 2;
 
     private const int HeadLength = 10;
@@ -26,21 +28,24 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
     private const int MostKept = 256 * 1024;
 
     [ThreadStatic]
-    private static ByteWriter? _spare; // used again and again: a frame costs no more memory than its bytes
+    // A per-thread writer that is reused, so that encoding allocates nothing except the resulting frame.
+    private static ByteWriter? _spare;
 
-    /// <summary>Encodes a message of <see cref="MessageKind"/>.</summary>
-    /// <param name="message">The message.</param>
-    /// <param name="cluster">The sender's cluster; 0 for clients and for nodes that belong to none.</param>
-    /// <returns>The frame's bytes; <see cref="Decode"/> with the same members and shards reads them back.</returns>
-    /// <exception cref="InvariantViolationException">The message holds what could not be read back.</exception>
+    /// <summary>Encodes a message of one of the types listed in <see cref="MessageKind"/>.</summary>
+    /// <param name="message">The message to encode.</param>
+    /// <param name="cluster">The sender's cluster ID, or 0 for clients and for nodes that do not belong to a cluster.</param>
+    /// <returns>The encoded frame, which <see cref="Decode"/> can read with the same member and shard counts.</returns>
+    /// <exception cref="InvariantViolationException">The message contains a value that could not be decoded again.</exception>
     public byte[] Encode(object message, ulong cluster = 0) => EncodeToSpan(message, cluster).ToArray();
 
-    /// <summary>The same without a copy: the bytes are there until this thread encodes again.</summary>
+    /// <summary>
+    /// Encodes a message without copying the result. The returned span is valid until the current thread encodes another message.
+    /// </summary>
     /// <inheritdoc cref="Encode"/>
     public ReadOnlySpan<byte> EncodeToSpan(object message, ulong cluster = 0)
     {
         var writer = _spare;
-        _spare = null; // an encoding within an encoding takes another one
+        _spare = null; // A nested call to the encoder must not use the same writer.
         if (writer?.Shards != shards)
             writer = new ByteWriter(members, shards);
         writer.Reset();
@@ -50,32 +55,36 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
         return writer.Written;
     }
 
-    /// <summary>Decodes a frame.</summary>
-    /// <param name="frame">The frame's bytes.</param>
-    /// <returns>The message.</returns>
-    /// <exception cref="MalformedBytesException">The bytes are not a message; the frame is to be dropped and counted.</exception>
+    /// <summary>Decodes a frame into a message.</summary>
+    /// <param name="frame">The encoded frame.</param>
+    /// <returns>The decoded message.</returns>
+    /// <exception cref="MalformedBytesException">The frame is not a valid message. The caller must drop and count it.</exception>
     public object Decode(ReadOnlySpan<byte> frame)
     {
         var reader = new ByteReader(frame, IsOfEpoch(KindOf(frame)) ? members : Votes.MaxMembers, shards);
         var format = reader.Byte();
         if (format is not (Format or FormatOfEpoch))
-            throw new MalformedBytesException($"Frame format {format}; this node knows {Format} and {FormatOfEpoch}.");
+            throw new MalformedBytesException($"Frame format {format} is not supported. This node supports formats {Format} and {FormatOfEpoch}.");
         var message = Read(ref reader, format);
-        return reader.AtEnd ? message : throw new MalformedBytesException("The frame is longer than its message.");
+        return reader.AtEnd ? message : throw new MalformedBytesException("The frame has trailing bytes after its message.");
     }
 
-    /// <summary>The sender's cluster, without decoding the rest; 0 for none.</summary>
-    /// <param name="frame">The frame's bytes.</param>
+    /// <summary>
+    /// Returns the sender's cluster ID from the frame header, or 0 if the sender has none or the frame is too short.
+    /// </summary>
+    /// <param name="frame">The encoded frame.</param>
     public static ulong ClusterOf(ReadOnlySpan<byte> frame) =>
         frame.Length >= HeadLength ? BinaryPrimitives.ReadUInt64LittleEndian(frame[2..]) : 0;
 
-    /// <summary>What a frame says it is, without decoding it; 0 for bytes that are none.</summary>
-    /// <param name="frame">The frame's bytes.</param>
+    /// <summary>Returns the message kind from the frame header, or 0 if the header is invalid.</summary>
+    /// <param name="frame">The encoded frame.</param>
     public static MessageKind KindOf(ReadOnlySpan<byte> frame) =>
         frame.Length >= HeadLength && frame[0] is Format or FormatOfEpoch ? (MessageKind)frame[1] : 0;
 
-    /// <summary>Whether a frame asks a replica for Confirms and nothing else, without decoding it; false for nonsense.</summary>
-    /// <param name="frame">The frame's bytes.</param>
+    /// <summary>
+    /// Returns true if a frame is a replica request that contains only Confirm operations. Returns false for a malformed frame.
+    /// </summary>
+    /// <param name="frame">The encoded frame.</param>
     public static bool HasOnlyConfirms(ReadOnlySpan<byte> frame)
     {
         if (KindOf(frame) != MessageKind.ReplicaRequest)
@@ -93,9 +102,10 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
         }
     }
 
-    /// <summary>The epoch that a frame is of, without decoding it; 0 for one that is taken in all of them, and for
-    /// nonsense.</summary>
-    /// <param name="frame">The frame's bytes.</param>
+    /// <summary>
+    /// Returns the epoch from the frame header, or 0 if the message is valid in every epoch or the header is malformed.
+    /// </summary>
+    /// <param name="frame">The encoded frame.</param>
     public static uint EpochOf(ReadOnlySpan<byte> frame)
     {
         if (!IsOfEpoch(KindOf(frame)))
@@ -115,7 +125,8 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
     }
 
     /// <summary>
-    /// What members say to each other as those of one epoch: see <see cref="Rules.MayCross"/>. Announcements name epochs themselves.
+    /// Returns true if messages of this kind are valid only in the sender's epoch. See <see cref="Rules.MayCross"/>.
+    /// Announcements are excluded, because they carry their own epochs.
     /// </summary>
     private static bool IsOfEpoch(MessageKind kind) =>
         kind
@@ -281,12 +292,12 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
                 writer.Varint(m.Revision);
                 break;
             default:
-                throw new InvariantViolationException($"{message.GetType().Name} has no encoding.");
+                throw new InvariantViolationException($"No encoding is defined for the message type {message.GetType().Name}.");
         }
 
         void Kind(MessageKind kind)
         {
-            // What crosses epochs may name a member who is not one here yet.
+            // A message that is valid across epochs may refer to a member that the local configuration does not include yet.
             writer.Members = IsOfEpoch(kind) ? members : Votes.MaxMembers;
             var namesEpoch = epoch > Configuration.FirstEpoch && IsOfEpoch(kind);
             writer.Byte(namesEpoch ? FormatOfEpoch : Format);
@@ -300,9 +311,9 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
     private static object Read(ref ByteReader reader, byte format)
     {
         var kind = (MessageKind)reader.Byte();
-        reader.Fixed64(); // the cluster: see ClusterOf
+        reader.Fixed64(); // Skip the cluster ID, which callers read separately from the frame header.
         if (format == FormatOfEpoch && (!IsOfEpoch(kind) || reader.Epoch() <= Configuration.FirstEpoch))
-            throw new MalformedBytesException($"A message of kind {(byte)kind} in a frame that names an epoch.");
+            throw new MalformedBytesException($"The frame has an epoch field that is not valid for message kind {(byte)kind}.");
         return kind switch
         {
             MessageKind.ReplicaRequest => ReplicaCodec.ReadRequest(ref reader),
@@ -342,7 +353,7 @@ internal sealed class Codec(int members, int shards, uint epoch = Configuration.
             MessageKind.WatchAnswer => WatchCodec.ReadWatchAnswer(ref reader),
             MessageKind.ConfigurationNews => new ConfigurationNews(ConfigurationCodec.Read(ref reader)),
             MessageKind.ConfigurationQuestion => new ConfigurationQuestion(reader.Epoch(), reader.Epoch()),
-            _ => throw new MalformedBytesException($"Message kind {(byte)kind} is not known to this node."),
+            _ => throw new MalformedBytesException($"Message kind {(byte)kind} is not supported by this node."),
         };
     }
 }

@@ -1,12 +1,15 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>What a cluster has decided of its members: as the value of its key, on the wire and in stores.</summary>
+/// <summary>
+/// Encodes and decodes configuration records. The same encoding is used for the value of the reserved configuration key, in
+/// messages and in stores.
+/// </summary>
 internal static class ConfigurationCodec
 {
     private const byte Format = 1;
     private const byte HasGoal = 1;
 
-    /// <summary>The record's bytes.</summary>
+    /// <summary>Encodes a configuration record as a byte array.</summary>
     public static byte[] Encode(ConfigurationRecord record)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 0, 256);
@@ -14,13 +17,13 @@ internal static class ConfigurationCodec
         return writer.ToArray();
     }
 
-    /// <summary>Reads them back.</summary>
-    /// <exception cref="MalformedBytesException">They are no record.</exception>
+    /// <summary>Decodes a configuration record from the bytes that <see cref="Encode"/> produced.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are not a valid configuration record.</exception>
     public static ConfigurationRecord Decode(ReadOnlySpan<byte> bytes)
     {
         var reader = new ByteReader(bytes, Votes.MaxMembers, 0);
         var record = Read(ref reader);
-        return reader.AtEnd ? record : throw new MalformedBytesException("Bytes are left over.");
+        return reader.AtEnd ? record : throw new MalformedBytesException("The configuration record has trailing bytes.");
     }
 
     public static void Write(ByteWriter writer, ConfigurationRecord record)
@@ -46,7 +49,7 @@ internal static class ConfigurationCodec
     {
         var format = reader.Byte();
         if (format != Format)
-            throw new MalformedBytesException($"Format {format} of a configuration; this build knows {Format}.");
+            throw new MalformedBytesException($"Configuration format {format} is not supported. This build supports format {Format}.");
         var (epoch, revision, shards) = (reader.Epoch(), reader.Epoch(), reader.Number());
         try
         {
@@ -69,7 +72,7 @@ internal static class ConfigurationCodec
         }
         catch (ArgumentException e)
         {
-            throw new MalformedBytesException($"A configuration that can't be: {e.Message}");
+            throw new MalformedBytesException($"The decoded configuration is invalid: {e.Message}");
         }
     }
 

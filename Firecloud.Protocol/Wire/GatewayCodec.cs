@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Gateway and coordinator: requests, replies, announcements.</summary>
+/// <summary>Encodes and decodes the requests, replies and ballot announcements between gateways and coordinators.</summary>
 internal static class GatewayCodec
 {
     private const byte HasValue = 1;
@@ -8,7 +8,7 @@ internal static class GatewayCodec
     private const byte Kept = 4;
     private const byte Expires = 8;
 
-    // Of an operation.
+    // The bits of an operation's flags byte.
     private const byte ReturnsOld = 1;
     private const byte ReturnsExpiry = 2;
     private const byte ReturnsNew = 4;
@@ -17,9 +17,10 @@ internal static class GatewayCodec
     private const byte SparesHashes = 32;
     private const byte OperationFlags = ReturnsOld | ReturnsExpiry | ReturnsNew | ExpiresFromNow | IsLease | SparesHashes;
 
-    // Beside a request's modes.
+    // This flag shares a byte with the RequestMode flags.
     private const byte HasTrace = 128;
-    private const int TraceBytes = 55; // of version 00, which all later ones begin with
+    // The length of a W3C traceparent of version 00, which is a prefix of all later versions.
+    private const int TraceBytes = 55;
 
     private const byte Modes = (byte)(RequestMode.AsOwner | RequestMode.MustOwn | RequestMode.PassOn | RequestMode.Strictly);
 
@@ -98,18 +99,18 @@ internal static class GatewayCodec
         var id = reader.Id();
         var attempt = reader.Varint();
         if (attempt is < 1 or > int.MaxValue)
-            throw new MalformedBytesException($"Attempt {attempt}.");
+            throw new MalformedBytesException($"Attempt number {attempt} is out of range.");
         var mode = reader.Byte();
         var fits = reader.TryBallot(out var named) & reader.TryVersion(out var floor);
         var (key, operation) = (reader.Key(), ReadOperation(ref reader, out var wrong));
-        wrong ??= fits ? null : "The ballot or the floor that it names can't be of this cluster.";
+        wrong ??= fits ? null : "The request's ballot or floor version is out of range for this cluster.";
         wrong ??=
             (mode & ~(Modes | HasTrace)) == 0
                 ? null
-                : $"Its mode {mode} is not known to this node; a newer version of the client may be at work.";
+                : $"Request mode {mode} is not supported by this node. The client may be a newer version.";
         var trace = (mode & HasTrace) != 0 ? reader.Text() : null;
         if (trace is { Length: > TraceBytes })
-            (wrong, trace) = ($"Its trace has {trace.Length} characters; {TraceBytes} are allowed.", null);
+            (wrong, trace) = ($"The request's traceparent has {trace.Length} characters, but the limit is {TraceBytes}.", null);
         return new Request(id, key, operation, (int)attempt, named, floor, (RequestMode)(mode & Modes))
         {
             TraceParent = trace,
@@ -201,7 +202,8 @@ internal static class GatewayCodec
 
     private static bool HasOffset(UpdateChange change) => change is UpdateChange.SetRange or UpdateChange.SetBit;
 
-    // Nothing has a version that can't be, so it is never equal: that is the answer, and no reason to drop what came with it.
+    // An out-of-range expected version never matches, so the condition simply fails. The other requests in the frame are still
+    // processed.
     private static EntryVersion ReadExpectedVersion(ref ByteReader reader)
     {
         reader.TryVersion(out var version);
@@ -217,7 +219,7 @@ internal static class GatewayCodec
                 ? ReadUpdate(ref reader, flags, value, out wrong)
                 : ReadOperation(ref reader, kind, flags, value, out wrong);
         if ((flags & ~OperationFlags) != 0)
-            wrong = $"Its flags {flags} are not known to this node; a newer version of the client may be at work.";
+            wrong = $"The operation flags {flags} are not supported by this node. The client may be a newer version.";
         return operation;
     }
 
@@ -242,7 +244,7 @@ internal static class GatewayCodec
             ExpectedVersion = kind == OperationKind.CompareVersionAndSet ? ReadExpectedVersion(ref reader) : EntryVersion.None,
             Delta = kind == OperationKind.Increment ? reader.Signed() : 0,
         };
-        wrong = kind == OperationKind.Put && value is null ? "A put needs a value." : operation.WrongExpiry;
+        wrong = kind == OperationKind.Put && value is null ? "A put operation requires a value." : operation.WrongExpiry;
         return operation;
     }
 

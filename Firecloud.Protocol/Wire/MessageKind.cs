@@ -1,116 +1,141 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>The message type of a frame. The numbers are on the wire and never change. 6, 7 and 24 are unused.</summary>
+/// <summary>
+/// The type of the message in a frame. The values are part of the wire format and must never change. The values 6, 7 and 24 are
+/// unused.
+/// </summary>
 internal enum MessageKind : byte
 {
-    /// <summary><see cref="Protocol.ReplicaRequest"/>.</summary>
+    /// <summary>A batch of operations from a coordinator to a replica. See <see cref="Protocol.ReplicaRequest"/>.</summary>
     ReplicaRequest = 1,
 
-    /// <summary><see cref="Protocol.ReplicaAnswer"/>.</summary>
+    /// <summary>A replica's results for a batch of operations. See <see cref="Protocol.ReplicaAnswer"/>.</summary>
     ReplicaAnswer = 2,
 
-    /// <summary><see cref="RequestBatch"/>.</summary>
+    /// <summary>A batch of client requests from a gateway to a coordinator. See <see cref="RequestBatch"/>.</summary>
     Requests = 3,
 
-    /// <summary><see cref="ReplyBatch"/>.</summary>
+    /// <summary>A batch of replies from a coordinator to a gateway. See <see cref="ReplyBatch"/>.</summary>
     Replies = 4,
 
-    /// <summary><see cref="AnnouncementBatch"/>.</summary>
+    /// <summary>
+    /// A shard owner's announcement of its ballots and latest chosen versions. See <see cref="AnnouncementBatch"/>.
+    /// </summary>
     Announcements = 5,
 
-    /// <summary><see cref="StatusRequest"/>.</summary>
+    /// <summary>A request for a node's status. See <see cref="StatusRequest"/>.</summary>
     StatusRequest = 8,
 
-    /// <summary><see cref="StatusReply"/>.</summary>
+    /// <summary>A node's status as JSON. See <see cref="StatusReply"/>.</summary>
     StatusReply = 9,
 
-    /// <summary><see cref="ConfigurationRequest"/>.</summary>
+    /// <summary>A client's request for the cluster's members and limits. See <see cref="ConfigurationRequest"/>.</summary>
     ConfigurationRequest = 10,
 
-    /// <summary><see cref="ConfigurationReply"/>.</summary>
+    /// <summary>The cluster's members and limits, sent to a client. See <see cref="ConfigurationReply"/>.</summary>
     ConfigurationReply = 11,
 
-    /// <summary><see cref="Protocol.LifeQuestion"/>.</summary>
+    /// <summary>
+    /// A recovering replica's request for its last known incarnation number. See <see cref="Protocol.LifeQuestion"/>.
+    /// </summary>
     LifeQuestion = 12,
 
-    /// <summary><see cref="Protocol.LifeAnswer"/>.</summary>
+    /// <summary>
+    /// A member's known incarnation numbers, sent to a recovering replica. See <see cref="Protocol.LifeAnswer"/>.
+    /// </summary>
     LifeAnswer = 13,
 
-    /// <summary><see cref="Protocol.LifeAnnouncement"/>.</summary>
+    /// <summary>
+    /// A recovering replica's request to register its new incarnation. See <see cref="Protocol.LifeAnnouncement"/>.
+    /// </summary>
     LifeAnnouncement = 14,
 
-    /// <summary><see cref="Protocol.LifeNoted"/>.</summary>
+    /// <summary>
+    /// The acknowledgement that a member has registered a new incarnation. See <see cref="Protocol.LifeNoted"/>.
+    /// </summary>
     LifeNoted = 15,
 
-    /// <summary><see cref="Protocol.StateQuestion"/>.</summary>
+    /// <summary>A recovering replica's request for the next chunk of a shard. See <see cref="Protocol.StateQuestion"/>.</summary>
     StateQuestion = 16,
 
-    /// <summary><see cref="Protocol.StateChunk"/>.</summary>
+    /// <summary>A chunk of a shard's records, sent to a recovering replica. See <see cref="Protocol.StateChunk"/>.</summary>
     StateChunk = 17,
 
-    /// <summary><see cref="Protocol.TreeQuestion"/>.</summary>
+    /// <summary>
+    /// An anti-entropy request that contains the root hash of each shard. See <see cref="Protocol.TreeQuestion"/>.
+    /// </summary>
     TreeQuestion = 18,
 
-    /// <summary><see cref="Protocol.TreeAnswer"/>.</summary>
+    /// <summary>
+    /// An anti-entropy response that contains the leaf hashes of differing shards. See <see cref="Protocol.TreeAnswer"/>.
+    /// </summary>
     TreeAnswer = 19,
 
-    /// <summary><see cref="Protocol.VersionsQuestion"/>.</summary>
+    /// <summary>
+    /// An anti-entropy request for the key versions in differing tree leaves. See <see cref="Protocol.VersionsQuestion"/>.
+    /// </summary>
     VersionsQuestion = 20,
 
-    /// <summary><see cref="Protocol.VersionsAnswer"/>.</summary>
+    /// <summary>
+    /// An anti-entropy response that contains keys and their versions. See <see cref="Protocol.VersionsAnswer"/>.
+    /// </summary>
     VersionsAnswer = 21,
 
-    /// <summary><see cref="Protocol.RecordsQuestion"/>.</summary>
+    /// <summary>An anti-entropy request for the records of specific keys. See <see cref="Protocol.RecordsQuestion"/>.</summary>
     RecordsQuestion = 22,
 
-    /// <summary><see cref="Protocol.RecordsAnswer"/>.</summary>
+    /// <summary>An anti-entropy response that contains the requested records. See <see cref="Protocol.RecordsAnswer"/>.</summary>
     RecordsAnswer = 23,
 
-    /// <summary><see cref="AdminRequest"/>.</summary>
+    /// <summary>An operator's admin command. See <see cref="AdminRequest"/>.</summary>
     AdminRequest = 25,
 
-    /// <summary><see cref="AdminReply"/>.</summary>
+    /// <summary>The result of an admin command, or the rejection of another request. See <see cref="AdminReply"/>.</summary>
     AdminReply = 26,
 
-    /// <summary><see cref="Protocol.ScanQuestion"/>.</summary>
+    /// <summary>A request for one page of a replica's records. See <see cref="Protocol.ScanQuestion"/>.</summary>
     ScanQuestion = 27,
 
-    /// <summary><see cref="Protocol.ScanAnswer"/>.</summary>
+    /// <summary>One page of a replica's records. See <see cref="Protocol.ScanAnswer"/>.</summary>
     ScanAnswer = 28,
 
-    /// <summary><see cref="Protocol.RefreshRequest"/>.</summary>
+    /// <summary>
+    /// A replica's request that a shard owner rewrite, purge or expire keys. See <see cref="Protocol.RefreshRequest"/>.
+    /// </summary>
     RefreshRequest = 29,
 
-    /// <summary><see cref="Protocol.Hello"/>.</summary>
+    /// <summary>A heartbeat between members. See <see cref="Protocol.Hello"/>.</summary>
     Hello = 30,
 
-    /// <summary><see cref="Protocol.Welcome"/>.</summary>
+    /// <summary>A member's response to a heartbeat. See <see cref="Protocol.Welcome"/>.</summary>
     Welcome = 31,
 
-    /// <summary><see cref="Protocol.ConfigurationNews"/>.</summary>
+    /// <summary>A committed configuration record, sent to other nodes. See <see cref="Protocol.ConfigurationNews"/>.</summary>
     ConfigurationNews = 32,
 
-    /// <summary><see cref="Protocol.ConfigurationQuestion"/>.</summary>
+    /// <summary>
+    /// A request for a newer configuration record than the sender has. See <see cref="Protocol.ConfigurationQuestion"/>.
+    /// </summary>
     ConfigurationQuestion = 33,
 
-    /// <summary><see cref="MemberRequest"/>.</summary>
+    /// <summary>An operator's membership command. See <see cref="MemberRequest"/>.</summary>
     MemberRequest = 34,
 
-    /// <summary><see cref="Protocol.KeysQuestion"/>.</summary>
+    /// <summary>A request for one page of the keys with a prefix. See <see cref="Protocol.KeysQuestion"/>.</summary>
     KeysQuestion = 35,
 
-    /// <summary><see cref="Protocol.KeysAnswer"/>.</summary>
+    /// <summary>One page of the keys with a prefix. See <see cref="Protocol.KeysAnswer"/>.</summary>
     KeysAnswer = 36,
 
-    /// <summary><see cref="Protocol.ChangesQuestion"/>.</summary>
+    /// <summary>A poll of a member's change log. See <see cref="Protocol.ChangesQuestion"/>.</summary>
     ChangesQuestion = 37,
 
-    /// <summary><see cref="Protocol.ChangesAnswer"/>.</summary>
+    /// <summary>One page of a member's change log. See <see cref="Protocol.ChangesAnswer"/>.</summary>
     ChangesAnswer = 38,
 
-    /// <summary><see cref="Protocol.WatchQuestion"/>.</summary>
+    /// <summary>A watcher's request for changes of a key or prefix. See <see cref="Protocol.WatchQuestion"/>.</summary>
     WatchQuestion = 39,
 
-    /// <summary><see cref="Protocol.WatchAnswer"/>.</summary>
+    /// <summary>The changes that a node reports to a watcher. See <see cref="Protocol.WatchAnswer"/>.</summary>
     WatchAnswer = 40,
 }

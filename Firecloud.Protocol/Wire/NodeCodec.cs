@@ -1,9 +1,9 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Node and node, client and node: hello, welcome, configuration.</summary>
+/// <summary>Encodes and decodes heartbeats, configuration replies and admin commands.</summary>
 internal static class NodeCodec
 {
-    // Of a welcome.
+    // The flag bits of membership commands, heartbeat responses and admin replies. Each message type has its own flags byte.
     private const byte IsDryRun = 1;
     private const byte IsForced = 2;
     private const byte Votes = 1;
@@ -27,7 +27,7 @@ internal static class NodeCodec
         }
     }
 
-    // Any number of marks is accepted, so that a node with a different member list is reported as misconfigured.
+    // Any number of store watermarks is accepted, so that a node with a different member list can be reported as misconfigured.
     public static Hello ReadHello(ref ByteReader reader)
     {
         var hello = new Hello(reader.Member(), reader.Fixed64(), reader.Fixed64());

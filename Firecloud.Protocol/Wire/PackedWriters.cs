@@ -1,11 +1,18 @@
-// PackedWriters.cs - what a record keeps of the requests before it (protocol.md section 6, rule 4), as the bytes that go over the
-// network and to the disk. Only an owner looks into them; replicas check them once and copy them.
+// The encoded deduplication list of a record, which identifies the last requests that wrote the key (see the deduplication list
+// rule in docs/protocol.md). Only shard owners decode the list. Replicas validate the bytes once and then copy them.
 //
-// WATCH    these bytes are part of docs/wire-format.md and of docs/storage-format.md: a change is a new version of both.
+// The encoding is part of both docs/wire-format.md and docs/storage-format.md, so any change requires a new version of both
+// formats.
 namespace Firecloud.Protocol;
 
-/// <summary>The version forgotten, then the last few decided requests. Immutable; default has neither.</summary>
-/// <remarks>Most writers share the ballot of their record, which is left out: whoever unpacks them names it.</remarks>
+/// <summary>
+/// An immutable encoding of a record's deduplication watermark and its most recent deduplication entries. The default value has
+/// no watermark and no entries.
+/// </summary>
+/// <remarks>
+/// An entry's ballot is omitted if it equals the record's ballot, which is the common case. The caller therefore supplies the
+/// record's ballot when unpacking.
+/// </remarks>
 internal readonly struct PackedWriters
 {
     private const byte HasBallotOfRecord = 0x80;
@@ -13,7 +20,8 @@ internal readonly struct PackedWriters
     [ThreadStatic]
     private static ByteWriter? _scratch;
 
-    // The first byte is not sent: the highest member named, so that writing need not unpack them to check its bounds.
+    // The first byte is not part of the encoding. It holds the highest member index in the list, so that WriteTo can check bounds
+    // without unpacking.
     private readonly byte[]? _bytes;
 
     private PackedWriters(int highestMember, ReadOnlySpan<byte> packed) =>
@@ -21,7 +29,9 @@ internal readonly struct PackedWriters
 
     public int Length => Packed.Length;
 
-    /// <summary>The highest version whose id fell off the list.</summary>
+    /// <summary>
+    /// Gets the deduplication watermark, which is the highest version whose request ID was evicted from the list.
+    /// </summary>
     public EntryVersion Forgotten => Reader.Version();
 
     private static ReadOnlySpan<byte> Nothing => [0, 0];
@@ -30,10 +40,12 @@ internal readonly struct PackedWriters
 
     private ByteReader Reader => new(Packed, Votes.MaxMembers, 0);
 
-    /// <summary>Packs them.</summary>
-    /// <param name="ballot">Of their record.</param>
-    /// <param name="forgotten">See <see cref="Forgotten"/>.</param>
-    /// <param name="writers">Oldest first, at most <see cref="Record.WritersKept"/>.</param>
+    /// <summary>Encodes a deduplication watermark and a list of deduplication entries.</summary>
+    /// <param name="ballot">The ballot of the record that the list belongs to.</param>
+    /// <param name="forgotten">The deduplication watermark. See <see cref="Forgotten"/>.</param>
+    /// <param name="writers">
+    /// The deduplication entries, oldest first. At most <see cref="Record.WritersKept"/> entries are allowed.
+    /// </param>
     public static PackedWriters Of(Ballot ballot, EntryVersion forgotten, ReadOnlySpan<Writer> writers)
     {
         Invariant.That(writers.Length <= Record.WritersKept);
@@ -56,15 +68,15 @@ internal readonly struct PackedWriters
         return new PackedWriters(highest, bytes.Written);
     }
 
-    /// <summary>Checks and copies what <see cref="WriteTo"/> wrote.</summary>
-    /// <exception cref="MalformedBytesException">They are of another form.</exception>
+    /// <summary>Validates and copies the bytes that <see cref="WriteTo"/> wrote.</summary>
+    /// <exception cref="MalformedBytesException">The bytes are not a valid deduplication list.</exception>
     public static PackedWriters Read(ref ByteReader reader)
     {
         var all = reader.Rest;
         var highest = reader.Version().Ballot.Node;
         var count = reader.Byte();
         if (count > Record.WritersKept)
-            throw new MalformedBytesException($"{count} writers, at most {Record.WritersKept} are kept.");
+            throw new MalformedBytesException($"The deduplication list has {count} entries, but the limit is {Record.WritersKept}.");
         for (var i = 0; i < count; i++)
             highest = Math.Max(highest, ReadWriter(ref reader, Ballot.None).Version.Ballot.Node);
         return new PackedWriters(highest, all[..^reader.Rest.Length]);
@@ -76,10 +88,10 @@ internal readonly struct PackedWriters
         writer.Raw(Packed);
     }
 
-    /// <summary>The writers, oldest first.</summary>
-    /// <param name="ballot">Of their record.</param>
-    /// <param name="room">For <see cref="Record.WritersKept"/> of them.</param>
-    /// <returns>The part of it that they fill.</returns>
+    /// <summary>Decodes the deduplication entries, oldest first.</summary>
+    /// <param name="ballot">The ballot of the record that the list belongs to.</param>
+    /// <param name="room">A buffer with space for <see cref="Record.WritersKept"/> entries.</param>
+    /// <returns>The part of the buffer that contains the entries.</returns>
     public Span<Writer> Unpack(Ballot ballot, Span<Writer> room)
     {
         var reader = Reader;
@@ -90,7 +102,7 @@ internal readonly struct PackedWriters
         return writers;
     }
 
-    /// <summary>Unpacks the writer where there is exactly one.</summary>
+    /// <summary>Decodes the deduplication entry and returns true if the list contains exactly one entry.</summary>
     public bool TryUnpackOnly(Ballot ballot, out Writer writer)
     {
         var reader = Reader;
@@ -105,7 +117,7 @@ internal readonly struct PackedWriters
         var head = reader.Byte();
         var outcome = (Outcome)(head & ~HasBallotOfRecord);
         if (outcome is < Outcome.Applied or > Outcome.TooLarge)
-            throw new MalformedBytesException($"Outcome {(byte)outcome}.");
+            throw new MalformedBytesException($"A deduplication entry has the unknown outcome {(byte)outcome}.");
         var id = reader.Id();
         var version = (head & HasBallotOfRecord) != 0 ? new EntryVersion(ballot, reader.Varint()) : reader.Version();
         return new Writer(id, version, outcome, reader.Signed());

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Replica and replica: recovery.</summary>
+/// <summary>Encodes and decodes the recovery messages between replicas.</summary>
 internal static class RecoveryCodec
 {
     public static void Write(ByteWriter writer, LifeQuestion m) => Head(writer, m.From, m.Nonce);
@@ -89,7 +89,7 @@ internal static class RecoveryCodec
         {
             records[i] = new KeyedRecord(reader.Key(), ReplicaCodec.ReadRecord(ref reader, Ballot.None));
             if (!records[i].Stored.Record.Held)
-                throw new MalformedBytesException("A record that holds nothing.");
+                throw new MalformedBytesException("A transferred record has neither a value nor a tombstone.");
         }
         return records;
     }

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Coordinator and replica: requests, answers, records.</summary>
+/// <summary>Encodes and decodes the requests and responses between coordinators and replicas, including their records.</summary>
 internal static class ReplicaCodec
 {
     [Flags]
@@ -31,14 +31,14 @@ internal static class ReplicaCodec
     {
         var (from, epoch, boot) = (reader.Member(), reader.Epoch(), reader.Fixed64());
         if (epoch == 0)
-            throw new MalformedBytesException("A request of epoch 0.");
+            throw new MalformedBytesException("A replica request has the invalid epoch 0.");
         var items = new ReplicaItem[reader.Count(3)];
         for (var i = 0; i < items.Length; i++)
             items[i] = ReadItem(ref reader, from, epoch, boot);
         return new ReplicaRequest(from, epoch, boot, items);
     }
 
-    /// <summary>Reads a request up to its first item that is no Confirm.</summary>
+    /// <summary>Returns true if a request contains only Confirm operations. Reading stops at the first other operation.</summary>
     public static bool HasOnlyConfirms(ref ByteReader reader)
     {
         var (from, epoch, boot, _) = (reader.Member(), reader.Epoch(), reader.Fixed64(), reader.Number());
@@ -69,7 +69,8 @@ internal static class ReplicaCodec
     }
 
     /// <summary>
-    /// A record and whether it is only heard. Its version is written in full, or only its sequence under a known ballot.
+    /// Writes a record and its unaccepted flag. If <paramref name="ballotKnown"/> is true, only the sequence number of the
+    /// record's version is written.
     /// </summary>
     public static void Write(ByteWriter writer, in StoredRecord stored, bool ballotKnown)
     {
@@ -97,7 +98,9 @@ internal static class ReplicaCodec
         record.PackedWriters.WriteTo(writer);
     }
 
-    /// <summary>Reads a record; <paramref name="known"/> is the ballot of its version where that was not written.</summary>
+    /// <summary>
+    /// Reads a record. <paramref name="known"/> supplies the ballot of the record's version if the encoding omits the ballot.
+    /// </summary>
     public static StoredRecord ReadRecord(ref ByteReader reader, Ballot known, bool mayWithhold = false)
     {
         var parts = (RecordParts)reader.Byte();
@@ -107,18 +110,18 @@ internal static class ReplicaCodec
             && (!mayWithhold || (parts | RecordParts.Heard) != (RecordParts.Held | RecordParts.Heard | RecordParts.Withheld))
         )
         {
-            throw new MalformedBytesException($"A value is withheld where it must not be: parts {(byte)parts}.");
+            throw new MalformedBytesException($"The record flags {(byte)parts} mark the value as withheld, which is not allowed here.");
         }
         if ((parts & RecordParts.Held) == 0)
         {
             if (parts != RecordParts.None)
-                throw new MalformedBytesException($"Parts {(byte)parts} of a record that is not held.");
+                throw new MalformedBytesException($"An absent record has the unexpected flags {(byte)parts}.");
             var forgotten = reader.Version();
             return new StoredRecord(forgotten.IsNone ? Record.None : Record.Absent(forgotten), false);
         }
         var version = known.IsNone ? reader.Version() : new EntryVersion(known, reader.Varint());
         if (version.IsNone)
-            throw new MalformedBytesException("A held record without a version.");
+            throw new MalformedBytesException("A record is marked as existing but has no version.");
         if (isWithheld)
             return new StoredRecord(new Record { Version = version }, (parts & RecordParts.Heard) != 0).WithoutValue();
         var leaseMs = 0L;
@@ -136,7 +139,7 @@ internal static class ReplicaCodec
         return new StoredRecord(record, (parts & RecordParts.Heard) != 0);
     }
 
-    // Only the round of the ballot is written: epoch, node and boot are the request's own.
+    // Only the ballot's round is written, because its epoch, node and boot ID are the same as in the request header.
     private static void Write(ByteWriter writer, ReplicaRequest request, in ReplicaItem item)
     {
         writer.Byte((byte)item.Ask);
@@ -164,13 +167,13 @@ internal static class ReplicaCodec
         var ballot = HasBallot(ask) ? new Ballot(epoch, reader.BallotRound(), from, boot) : Ballot.None;
         var key = ask == ReplicaAsk.Confirm ? default : reader.Key();
         if (key.Length > 0 && key.Shard(reader.Shards) != shard)
-            throw new MalformedBytesException($"A key of shard {key.Shard(reader.Shards)} as one of shard {shard}.");
+            throw new MalformedBytesException($"The key belongs to shard {key.Shard(reader.Shards)}, but the operation specifies shard {shard}.");
         if (!HasRecord(ask))
             return new ReplicaItem(ask, round, shard, ballot, key, null);
         var record = ReadRecord(ref reader, ballot).Record;
         return record.Held
             ? new ReplicaItem(ask, round, shard, ballot, key, record)
-            : throw new MalformedBytesException($"{ask} of nothing.");
+            : throw new MalformedBytesException($"The {ask} operation requires a record but has none.");
     }
 
     private static void Write(ByteWriter writer, in ReplicaAnswerItem item)

@@ -1,6 +1,6 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>A reader of all keys and the members.</summary>
+/// <summary>Encodes and decodes the messages for scanning records and listing keys.</summary>
 internal static class ScanCodec
 {
     private const byte HasValue = 1;
@@ -99,9 +99,9 @@ internal static class ScanCodec
             reader.Version()
         );
         if (version.IsNone)
-            throw new MalformedBytesException("A key that is not held in a page.");
+            throw new MalformedBytesException("A scan page contains an entry without a version.");
         if ((parts & (HasValue | Tombstone)) == (HasValue | Tombstone))
-            throw new MalformedBytesException("A tombstone with a value.");
+            throw new MalformedBytesException("A scan page contains a tombstone that has a value.");
         var modified = (parts & ModifiedDiffers) != 0 ? reader.Version() : version;
         var leaseMs = 0L;
         var expires = (parts & Expires) != 0 ? reader.Expiry(out leaseMs) : 0;
@@ -119,14 +119,14 @@ internal static class ScanCodec
         writer.Optional(position.Key?.Bytes);
     }
 
-    // The number of shards stands for the end, so it is allowed here.
+    // The shard index is not range-checked, because an index equal to the shard count marks the end of the scan.
     private static ScanPosition ReadPosition(ref ByteReader reader)
     {
         var (shard, leaf, key) = (reader.Number(), reader.Byte(), reader.Optional());
         if (leaf >= HashTree.Leaves)
-            throw new MalformedBytesException($"Leaf {leaf} of {HashTree.Leaves}.");
+            throw new MalformedBytesException($"Leaf index {leaf} is out of range for {HashTree.Leaves} Merkle tree leaves.");
         if (key is { Length: 0 })
-            throw new MalformedBytesException("An empty key.");
+            throw new MalformedBytesException("A scan position contains an empty key.");
         return new ScanPosition(shard, leaf, key is null ? default(Key?) : new Key(key));
     }
 }

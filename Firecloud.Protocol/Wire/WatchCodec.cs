@@ -1,11 +1,11 @@
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Watchers, and the logs that they rest on.</summary>
+/// <summary>Encodes and decodes the watch messages and the change log messages.</summary>
 internal static class WatchCodec
 {
     private const byte AtOnce = 1;
     private const byte IsAll = 1;
-    private const byte IsOneKey = 2; // of a question
+    private const byte IsOneKey = 2; // A flag of the watch request.
     private const byte HasToken = 1;
     private const byte Begins = 2;
     private const byte HasMissed = 4;
@@ -108,7 +108,7 @@ internal static class WatchCodec
         return new WatchAnswer(channel, upTo, token, (parts & Begins) != 0, missed, states);
     }
 
-    /// <summary>A token as bytes, for people and programs to keep.</summary>
+    /// <summary>Writes a watch resume token in the binary form that is also the basis of its text form.</summary>
     public static void Write(ByteWriter writer, WatchToken token)
     {
         writer.Number(token.Places.Count);
@@ -120,17 +120,17 @@ internal static class WatchCodec
         }
     }
 
-    /// <summary>Reads it back.</summary>
+    /// <summary>Reads a watch resume token.</summary>
     public static WatchToken ReadToken(ref ByteReader reader)
     {
         var places = new LogPlace[reader.Count(10)];
         if (places.Length > Votes.MaxMembers)
-            throw new MalformedBytesException($"A token with {places.Length} places.");
+            throw new MalformedBytesException($"The resume token has {places.Length} log positions, which exceeds the maximum number of members.");
         for (var i = 0; i < places.Length; i++)
         {
             places[i] = new LogPlace(reader.Member(), reader.Fixed64(), Place(ref reader));
             if (i > 0 && places[i].Member <= places[i - 1].Member)
-                throw new MalformedBytesException($"A token whose places are not by member.");
+                throw new MalformedBytesException($"The log positions in the resume token are not in ascending member order.");
         }
         return new WatchToken(places);
     }
@@ -152,7 +152,7 @@ internal static class WatchCodec
     {
         var (key, parts, version) = (reader.Key(), reader.Flags(HasValue | Expires | IsThere), reader.Version());
         if (((parts & IsThere) == 0 || version.IsNone) && parts != 0)
-            throw new MalformedBytesException("A value of a key that is not there, or has no version.");
+            throw new MalformedBytesException("A watched key that is absent or has no version has a value or other state flags.");
         return new WatchedState(
             key,
             version,
@@ -162,6 +162,6 @@ internal static class WatchCodec
         );
     }
 
-    // A place in a log, or a time: 63 bits.
+    // Reads a log position or a duration as a non-negative 63-bit number.
     private static long Place(ref ByteReader reader) => (long)(reader.Varint() & long.MaxValue);
 }

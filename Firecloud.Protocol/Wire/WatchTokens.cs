@@ -2,10 +2,10 @@ using System.Buffers.Text;
 
 namespace Firecloud.Protocol.Wire;
 
-/// <summary>Tokens of watchers as text.</summary>
+/// <summary>Converts watch resume tokens to and from text.</summary>
 internal static class WatchTokens
 {
-    /// <summary>Letters, digits, - and _.</summary>
+    /// <summary>Formats a resume token as Base64Url text, which contains only letters, digits, hyphens and underscores.</summary>
     public static string Print(WatchToken token)
     {
         var writer = new ByteWriter(Votes.MaxMembers, 1);
@@ -13,8 +13,8 @@ internal static class WatchTokens
         return Base64Url.EncodeToString(writer.Written);
     }
 
-    /// <summary>Reads one back; null for null.</summary>
-    /// <exception cref="ArgumentException">It is none.</exception>
+    /// <summary>Parses a resume token, or returns null if <paramref name="text"/> is null.</summary>
+    /// <exception cref="ArgumentException">The text is not a valid resume token.</exception>
     public static WatchToken? Parse(string? text)
     {
         if (text is null)
@@ -28,8 +28,8 @@ internal static class WatchTokens
         }
         catch (Exception e) when (e is FormatException or MalformedBytesException)
         {
-            // Said below.
+            // Fall through to the ArgumentException below.
         }
-        throw new ArgumentException($"'{text}' is no token of a watch: give one that an event had, or none.", nameof(text));
+        throw new ArgumentException($"'{text}' is not a valid watch resume token. Pass a token from a watch event, or omit the token.", nameof(text));
     }
 }
