@@ -5,20 +5,24 @@ using Akka.Event;
 
 namespace Firecloud.Transport;
 
-/// <summary>ActorSystems that speak over UDP.</summary>
+/// <summary>Creates actor systems that use the UDP transport for remoting.</summary>
 public static class AkkaOverUdp
 {
-    /// <summary>What they need of Akka: this transport, a serializer for frames alone, no quarantines, no downing.</summary>
+    /// <summary>
+    /// Gets the required Akka configuration, which selects the UDP transport, serializes only frames, and disables quarantining
+    /// and downing.
+    /// </summary>
     public static Config Config { get; } =
         ConfigurationFactory
             .FromResource("Firecloud.Transport.akka.conf", typeof(AkkaOverUdp).Assembly)
             .WithFallback(UdpTransport.DefaultConfig());
 
     /// <summary>
-    /// Creates one whose log leaves out what Akka.Remote says of every peer that ends: the transport says it in one line.
+    /// Creates an actor system that filters out the "Disassociated" log messages of Akka.Remote, because the transport already
+    /// logs each disconnect.
     /// </summary>
-    /// <param name="name">Its name.</param>
-    /// <param name="config">Its configuration, complete.</param>
+    /// <param name="name">The name of the actor system.</param>
+    /// <param name="config">The complete configuration of the actor system.</param>
     public static ActorSystem CreateSystem(string name, Config config)
     {
         var filter = new LogFilterBuilder().ExcludeMessageContaining("Disassociated").Build();

@@ -7,21 +7,23 @@ using Akka.Serialization;
 
 namespace Firecloud.Transport;
 
-/// <summary>An encoded message on its way through Akka.Remote. Immutable after it was told.</summary>
-/// <param name="Bytes">The message, for who knows its layout.</param>
+/// <summary>
+/// An encoded message that is sent through Akka.Remote. The bytes must not be modified after the frame is sent.
+/// </summary>
+/// <param name="Bytes">The encoded message, which is opaque to the transport.</param>
 public sealed record Frame(ReadOnlyMemory<byte> Bytes)
 {
     private ReadOnlyMemory<byte> _bytes = Bytes;
     private byte[]? _pooled;
     private volatile bool _isSerialized;
 
-    /// <summary>One that came over the network.</summary>
-    /// <param name="bytes">The message.</param>
-    /// <param name="pooled">The pool's array that it lies in; null for none.</param>
+    /// <summary>Creates a frame for a message received from the network.</summary>
+    /// <param name="bytes">The encoded message.</param>
+    /// <param name="pooled">The pooled array that contains the message, or null if the memory is not pooled.</param>
     internal Frame(ReadOnlyMemory<byte> bytes, byte[]? pooled)
         : this(bytes) => _pooled = pooled;
 
-    /// <summary>The message, for who knows its layout.</summary>
+    /// <summary>Gets the encoded message, which is opaque to the transport.</summary>
     public ReadOnlyMemory<byte> Bytes
     {
         get => _bytes;
@@ -29,8 +31,8 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     }
 
     /// <summary>
-    /// Its receiver has decoded it. One that came over the network may be empty from now on, and its array takes the next
-    /// message. Without this call the garbage collector takes it.
+    /// Returns the buffer of a received frame to the pool, after which the frame may be empty. The receiver calls this method
+    /// after decoding. Without the call, the buffer is garbage collected.
     /// </summary>
     internal void Release()
     {
@@ -40,7 +42,7 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
         ArrayPool<byte>.Shared.Return(array);
     }
 
-    /// <summary>Whether Akka has serialized this frame.</summary>
+    /// <summary>Gets whether Akka has serialized this frame.</summary>
     internal bool IsSerialized => _isSerialized;
 
     internal byte[] Serialize()
@@ -51,13 +53,13 @@ public sealed record Frame(ReadOnlyMemory<byte> Bytes)
     }
 }
 
-/// <summary>Carries <see cref="Frame"/>s as they are: no manifest, no copy.</summary>
+/// <summary>Serializes a <see cref="Frame"/> as its raw bytes, without a manifest and without copying.</summary>
 /// <remarks>
-/// No general object serializer ever sees bytes of ours; actors decode frames themselves, on their own threads.
+/// Firecloud messages never pass through a general-purpose object serializer. Actors decode frames on their own threads.
 /// </remarks>
 public sealed class FrameSerializer(ExtendedActorSystem system) : Serializer(system)
 {
-    /// <summary>Unique among Akka's serializers; 0 to 40 are Akka's own.</summary>
+    /// <summary>The serializer ID, which must be unique in the actor system. Akka reserves the IDs 0 to 40.</summary>
     public const int Number = 739;
 
     /// <inheritdoc/>
@@ -73,16 +75,23 @@ public sealed class FrameSerializer(ExtendedActorSystem system) : Serializer(sys
     public override object FromBinary(byte[] bytes, Type type) => new Frame(bytes);
 }
 
-/// <summary>Takes the place of serializers that build whatever object the bytes name: refuses both ways.</summary>
-/// <remarks>An application that sends messages of its own through this system binds a serializer of its own to them.</remarks>
+/// <summary>
+/// Replaces the serializers that can instantiate arbitrary types from network input. Both serialization and deserialization throw
+/// an exception.
+/// </summary>
+/// <remarks>
+/// An application that sends its own messages through this actor system must bind a serializer to those message types.
+/// </remarks>
 public sealed class RefusingSerializer(ExtendedActorSystem system) : Serializer(system)
 {
-    /// <summary>Unique among Akka's serializers; 0 to 40 are Akka's own.</summary>
+    /// <summary>The serializer ID, which must be unique in the actor system. Akka reserves the IDs 0 to 40.</summary>
     public const int Number = 738;
 
-    /// <summary>Called by Akka where the serializer that it replaces had settings.</summary>
+    /// <summary>
+    /// Initializes the serializer. Akka calls this overload if the replaced serializer has a configuration section.
+    /// </summary>
     /// <param name="system">The actor system.</param>
-    /// <param name="settings">Not used.</param>
+    /// <param name="settings">The configuration of the replaced serializer, which is ignored.</param>
     public RefusingSerializer(ExtendedActorSystem system, Config settings)
         : this(system) { }
 
@@ -95,13 +104,13 @@ public sealed class RefusingSerializer(ExtendedActorSystem system) : Serializer(
     /// <inheritdoc/>
     public override byte[] ToBinary(object obj) =>
         throw new SerializationException(
-            $"{obj?.GetType()} has no serializer of its own and is not sent: an ActorSystem with Firecloud has none for any object. "
-                + "Bind one to it in akka.actor.serialization-bindings."
+            $"Cannot send a message of type {obj?.GetType()}, because Firecloud disables general-purpose serializers. "
+                + "Bind a serializer to the type in akka.actor.serialization-bindings."
         );
 
     /// <inheritdoc/>
     public override object FromBinary(byte[] bytes, Type type) =>
         throw new SerializationException(
-            $"A message as {type} came over the network and is dropped: no general serializer reads such bytes here."
+            $"Dropped a received message of type {type}, because Firecloud disables general-purpose serializers."
         );
 }

@@ -1,11 +1,11 @@
-// FrameWays.cs - the short way of frames. Akka.Remote takes each message through three mailboxes on its way out and two on its
-// way in, each of which wakes a thread. A frame needs none of them: it is written to the association that Akka has opened, as
-// Akka would write it, and handed to its actor by the thread that received it.
+// The fast path for frames. Akka.Remote passes each outgoing message through three mailboxes and each incoming message through
+// two, and each mailbox wakes a thread. The fast path instead writes a frame directly to the association that Akka opened, in
+// Akka's wire format. The receiving thread delivers the frame directly to the target actor.
 //
-// Either end may lack it: Akka writes and reads the same bytes. It also takes what comes before there is an association, what is
-// too large, and whatever is no frame.
+// The wire format is identical, so the peer does not need to use the fast path. Akka.Remote still handles messages that are sent
+// before an association exists, that are too large, or that are not frames.
 //
-// This fast path depends on Akka's internal envelope. All frames go through Akka.Remote if the setting fast-path is off or if
+// The fast path depends on Akka's internal envelope. All frames go through Akka.Remote if the setting fast-path is off or if
 // FastPathCheck finds that the loaded Akka.Remote uses a different envelope.
 using System.Collections.Concurrent;
 using System.Runtime.CompilerServices;
@@ -17,10 +17,12 @@ using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Transport;
 
-/// <summary>Frames from actor to actor, past Akka.Remote. Any thread.</summary>
+/// <summary>
+/// Sends frames between actors without passing through the mailboxes of Akka.Remote. This class is thread-safe.
+/// </summary>
 public sealed class FrameWays
 {
-    /// <summary>Akka's name of the dispatcher whose actors run on the thread that received something for them.</summary>
+    /// <summary>The ID of the inline dispatcher, which runs an actor on the thread that received its message.</summary>
     public const string Lane = "akka.actor.firecloud-inline-dispatcher";
 
     // With the fast path disabled, this many bytes may wait inside Akka.Remote for one peer before HasRoom returns false.
@@ -36,12 +38,14 @@ public sealed class FrameWays
 
     private FrameWays(ExtendedActorSystem system) => _system = system;
 
-    /// <summary>Those of a system.</summary>
-    /// <param name="system">One with remoting.</param>
+    /// <summary>Returns the fast path instance of an actor system.</summary>
+    /// <param name="system">An actor system that has remoting enabled.</param>
     public static FrameWays Of(ActorSystem system) => All.GetValue(system, s => new FrameWays((ExtendedActorSystem)s));
 
-    /// <summary>Lets an actor have its frames straight from the network.</summary>
-    /// <param name="actor">Of this system; a sender without members' rights reaches it only where Akka would let it.</param>
+    /// <summary>Registers an actor to receive frames directly from the transport.</summary>
+    /// <param name="actor">
+    /// The local actor. A peer that is not a cluster member can reach the actor only if Akka.Remote would also allow it.
+    /// </param>
     public void Open(IActorRef actor)
     {
         ArgumentNullException.ThrowIfNull(actor);
@@ -51,8 +55,8 @@ public sealed class FrameWays
             _doors[path] = actor;
     }
 
-    /// <summary>The actor ends.</summary>
-    /// <param name="actor">One that was opened.</param>
+    /// <summary>Unregisters an actor from the fast path. Call this method when the actor stops.</summary>
+    /// <param name="actor">The previously registered actor.</param>
     public void Close(IActorRef actor)
     {
         ArgumentNullException.ThrowIfNull(actor);
@@ -61,8 +65,8 @@ public sealed class FrameWays
         Interlocked.Increment(ref _closings);
     }
 
-    /// <summary>The same actor, to be told frames on the short way where there is one.</summary>
-    /// <param name="actor">Of another system; one of this system is returned as it is.</param>
+    /// <summary>Wraps an actor reference so that frames sent to it use the fast path when possible.</summary>
+    /// <param name="actor">The remote actor. A local actor is returned unchanged.</param>
     public IActorRef To(IActorRef actor)
     {
         ArgumentNullException.ThrowIfNull(actor);
@@ -78,7 +82,7 @@ public sealed class FrameWays
     /// <remarks>With the fast path enabled no backlog is allowed, because the fast path resumes only when it is empty.</remarks>
     internal bool HasRoom(Address address) => HandleTo(address)?.HasRoom(IsEnabled ? 0 : MaxBacklogBytes) ?? true;
 
-    /// <summary>Whether frames bypass Akka.Remote.</summary>
+    /// <summary>Gets whether frames bypass Akka.Remote.</summary>
     /// <remarks>
     /// The first read runs the self-check. The check cannot run while the transport starts, because Akka's decoder needs the
     /// address that the transport returns.
@@ -92,25 +96,30 @@ public sealed class FrameWays
     /// <param name="log">Receives a warning if the self-check fails.</param>
     internal void Enable(ILoggingAdapter log) => _isEnabled = new Lazy<bool>(() => PassesSelfCheck(log));
 
-    /// <summary>How many actors were closed: what was found before the last one may be wrong.</summary>
+    /// <summary>
+    /// Gets the number of actors unregistered so far. Cached actor lookups are invalid once this number changes.
+    /// </summary>
     internal int Closings => Volatile.Read(ref _closings);
 
-    /// <summary>The path of a local actor as others write it.</summary>
+    /// <summary>Returns the UTF-8 path by which remote systems address a local actor.</summary>
     internal byte[] PathOf(IActorRef local) =>
         Encoding.UTF8.GetBytes(local.Path.ToSerializationFormatWithAddress(_system.Provider.DefaultAddress));
 
-    /// <summary>The actor behind a path, if frames may go straight to it.</summary>
+    /// <summary>Returns the actor that is registered for the fast path under an actor path, or null if there is none.</summary>
     internal IActorRef? Find(ReadOnlySpan<byte> path) => _doors.GetValueOrDefault(Encoding.UTF8.GetString(path));
 
-    /// <summary>Whoever sent a frame.</summary>
+    /// <summary>Resolves the sender path of a received frame to an actor reference that uses the fast path.</summary>
     internal IActorRef Sender(ReadOnlySpan<byte> path) => To(_system.Provider.ResolveActorRef(Encoding.UTF8.GetString(path)));
 
     internal IActorRef Nobody => _system.DeadLetters;
 
-    /// <summary>Akka has written a message for an actor to this association, so that it is done with its own greetings.</summary>
+    /// <summary>
+    /// Makes an association available to the fast path. This method is called once Akka has written an actor message to the
+    /// association, which shows that Akka's handshake is complete.
+    /// </summary>
     internal void Add(UdpAssociationHandle handle) => _open[AkkaAddress(handle)] = handle;
 
-    /// <summary>The association has ended.</summary>
+    /// <summary>Removes a closed association from the fast path.</summary>
     internal void Remove(UdpAssociationHandle handle) =>
         _open.TryRemove(new KeyValuePair<Address, UdpAssociationHandle>(AkkaAddress(handle), handle));
 
@@ -130,9 +139,9 @@ public sealed class FrameWays
         if (failure is null)
             return true;
         log.Warning(
-            "F117 The fast path is disabled because its self-check against Akka.Remote {0} failed ({1}). All messages go through "
+            "F117 The fast path is disabled because its self-check against Akka.Remote {AkkaVersion} failed ({Reason}). All messages go through "
                 + "Akka.Remote, which is slower. Use the Akka.NET version that this Firecloud release was built with, "
-                + "or set {2}.fast-path = off.",
+                + "or set {Section}.fast-path = off.",
             typeof(RemoteSettings).Assembly.GetName().Version,
             failure,
             UdpSettings.Section

@@ -4,14 +4,15 @@ using Akka.Configuration.Hocon;
 namespace Firecloud.Transport;
 
 /// <summary>
-/// Finds what Akka's reader of HOCON passes over in silence, so that the rest of a file is not read as it was meant.
+/// Detects HOCON syntax errors that Akka's parser ignores silently and that would cause the rest of a file to be misread.
 /// </summary>
 internal static class HoconText
 {
-    /// <param name="file">Its name, for the message.</param>
-    /// <param name="text">What is in it.</param>
-    /// <exception cref="ConfigurationException">A brace or bracket is missing or left over, or there is a substitution that is
-    /// not known here.</exception>
+    /// <param name="file">The file name to use in error messages.</param>
+    /// <param name="text">The HOCON text of the file.</param>
+    /// <exception cref="ConfigurationException">
+    /// A brace or bracket is unbalanced, or the text contains an unsupported substitution.
+    /// </exception>
     public static void Check(string file, string text)
     {
         var open = new Stack<(char Closing, int Line)>();
@@ -23,7 +24,7 @@ internal static class HoconText
             if (open.Count == 0 && !char.IsWhiteSpace(text[at]) && text[at] != '#' && !rest.StartsWith("//"))
             {
                 if (first == '{')
-                    throw Wrong(line, "the text after the outermost '}' would be ignored; move it inside the braces.");
+                    throw Wrong(line, "the text after the outermost '}' would be ignored. Move the text inside the braces.");
                 first ??= text[at];
             }
             switch (text[at])
@@ -45,8 +46,8 @@ internal static class HoconText
                 case '$' when rest.StartsWith("${?"):
                     throw Wrong(
                         line,
-                        $"{rest[..Math.Min(rest.Length, Length(rest, "}") + 1)]} is not known here: neither optional substitutions nor variables of the "
-                            + "environment are. Write the value, or ${path} for that of another setting."
+                        $"{rest[..Math.Min(rest.Length, Length(rest, "}") + 1)]} is not supported, because optional substitutions and environment "
+                            + "variables are not available. Specify the value, or use ${path} to refer to another setting."
                     );
                 // Reject these characters when they appear unquoted in a list. Akka's parser does not advance past them there,
                 // and loops until it runs out of memory.
@@ -70,14 +71,14 @@ internal static class HoconText
                     break;
                 case '}' or ']':
                     if (!open.TryPop(out var last))
-                        throw Wrong(line, $"there is a '{text[at]}' too many.");
+                        throw Wrong(line, $"unexpected '{text[at]}' without a matching opening bracket.");
                     if (last.Closing != text[at])
-                        throw Wrong(line, $"there is a '{text[at]}' where line {last.Line} needs a '{last.Closing}'.");
+                        throw Wrong(line, $"found '{text[at]}', but expected '{last.Closing}' to close the bracket on line {last.Line}.");
                     break;
             }
         }
         if (open.TryPop(out var missing))
-            throw Wrong(missing.Line, $"what is opened here is never closed; a '{missing.Closing}' is missing.");
+            throw Wrong(missing.Line, $"the bracket opened on this line is never closed. Add the missing '{missing.Closing}'.");
 
         ConfigurationException Wrong(int where, string what) => new($"{file}, line {where}: {what}");
     }
@@ -110,7 +111,7 @@ internal static class HoconText
                 .SelectMany(StandaloneSubstitutions);
     }
 
-    // Up to the next such mark, or the end.
+    // Returns the number of characters before the next delimiter, or the length of the text if there is no delimiter.
     private static int Length(ReadOnlySpan<char> text, string mark) =>
         text.IndexOf(mark) is >= 0 and var found ? found : text.Length;
 

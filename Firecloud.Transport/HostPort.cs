@@ -3,26 +3,26 @@ using System.Text;
 
 namespace Firecloud.Transport;
 
-/// <summary>Addresses as people write them: host:port.</summary>
+/// <summary>Parses and validates addresses in the form host:port.</summary>
 internal static class HostPort
 {
-    /// <summary>Reads one.</summary>
-    /// <param name="text">For example 127.0.0.1:8808.</param>
-    /// <param name="host">A name or an address, in small letters.</param>
-    /// <param name="port"><paramref name="leastPort"/> to 65535.</param>
-    /// <param name="leastPort">0 where the system may choose one, else 1.</param>
-    /// <returns>Null, or what is wrong with the text.</returns>
+    /// <summary>Parses an address in the form host:port.</summary>
+    /// <param name="text">The address to parse, for example 127.0.0.1:8808.</param>
+    /// <param name="host">The host name or IP address, in lowercase.</param>
+    /// <param name="port">The port, from <paramref name="leastPort"/> to 65535.</param>
+    /// <param name="leastPort">The lowest valid port: 0 if the operating system may choose the port, and 1 otherwise.</param>
+    /// <returns>An error message, or null if the address is valid.</returns>
     public static string? WhyNone(string text, out string host, out int port, int leastPort = 1)
     {
         var colon = text.LastIndexOf(':');
         (host, port) = (colon > 0 ? text[..colon].ToLowerInvariant() : "", 0);
         if (colon <= 0)
-            return $"'{text}' is not an address; write host:port.";
+            return $"'{text}' is not a valid address. Use the form host:port.";
         var isPort =
             int.TryParse(text.AsSpan(colon + 1), NumberStyles.None, CultureInfo.InvariantCulture, out port)
             && port >= leastPort
             && port <= 65535;
-        return isPort ? null : $"'{text}' has no port from {leastPort} to 65535 after the colon.";
+        return isPort ? null : $"'{text}' has an invalid port. Specify a port from {leastPort} to 65535 after the colon.";
     }
 
     /// <summary>Checks that a text is an ASCII host name or an IPv4 address.</summary>

@@ -4,24 +4,26 @@ using System.Runtime.CompilerServices;
 
 namespace Firecloud.Transport;
 
-/// <summary>Finds out at the start whether the libraries that this one was compiled against are there.</summary>
+/// <summary>Verifies at startup that the assemblies referenced by a library can be loaded.</summary>
 /// <remarks>
-/// One that is missing, or older, would else be noticed when it is first used: inside of Akka's actors, which take it for a peer
-/// that can't be reached.
+/// Without this check, a missing or outdated assembly would first fail inside Akka's actors, which report the failure as an
+/// unreachable peer.
 /// </remarks>
 internal static class Installation
 {
-    /// <summary>What is wrong, for who installed it; null for nothing.</summary>
-    /// <param name="library">Whose references are tried.</param>
-    /// <param name="load">Loads one.</param>
+    /// <summary>
+    /// Returns an error message for the first referenced assembly that cannot be loaded, or null if all references load.
+    /// </summary>
+    /// <param name="library">The assembly whose references are checked.</param>
+    /// <param name="load">The function that loads a referenced assembly.</param>
     [UnconditionalSuppressMessage(
         "Trimming",
         "IL2026",
-        Justification = "A reference that was trimmed away is one that nothing uses."
+        Justification = "Trimming only removes references that are unused."
     )]
     public static string? Fault(Assembly library, Func<AssemblyName, Assembly> load)
     {
-        // In native code all are one file.
+        // A native AOT build links all assemblies into one file, so no reference can be missing.
         if (!RuntimeFeature.IsDynamicCodeSupported)
             return null;
         foreach (var needed in library.GetReferencedAssemblies())
@@ -33,8 +35,8 @@ internal static class Installation
             catch (Exception e) when (e is IOException or BadImageFormatException)
             {
                 var name = library.GetName();
-                return $"The installation is broken: {name.Name} {name.Version} needs {needed.Name} {needed.Version} or newer, "
-                    + $"which can't be loaded ({e.Message.Split('\n')[0]}). Refer to that version in the application's project.";
+                return $"The installation is incomplete: {name.Name} {name.Version} requires {needed.Name} {needed.Version} or later, "
+                    + $"which cannot be loaded ({e.Message.Split('\n')[0]}). Reference that version in the application's project.";
             }
         }
         return null;

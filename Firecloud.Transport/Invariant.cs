@@ -4,12 +4,12 @@ using System.Runtime.CompilerServices;
 
 namespace Firecloud.Transport;
 
-/// <summary>Assertions that stay on in Release.</summary>
+/// <summary>Provides assertions that remain enabled in release builds.</summary>
 internal static class Invariant
 {
-    /// <summary>Throws when <paramref name="condition"/> does not hold.</summary>
-    /// <param name="condition">What must be true.</param>
-    /// <param name="expression">Filled in by the compiler.</param>
+    /// <summary>Throws an exception if <paramref name="condition"/> is false.</summary>
+    /// <param name="condition">The condition that must be true.</param>
+    /// <param name="expression">The source text of the condition, which the compiler supplies.</param>
     /// <exception cref="UnreachableException">The condition is false.</exception>
     public static void That(
         [DoesNotReturnIf(false)] bool condition,
@@ -23,6 +23,6 @@ internal static class Invariant
     [DoesNotReturn]
     private static void Broken(string expression) =>
         throw new UnreachableException(
-            $"Broken invariant: {expression}. This is a bug in Firecloud's transport; please report it."
+            $"Invariant violated: {expression}. This is a bug in the Firecloud transport. Please report it."
         );
 }

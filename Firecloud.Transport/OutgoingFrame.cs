@@ -3,8 +3,11 @@ using Firecloud.Transport.Remoting;
 
 namespace Firecloud.Transport;
 
-/// <summary>Bytes for one or several actors. They become a <see cref="Frame"/> only where there is no short way.</summary>
-/// <param name="bytes">The message; not used after the last <see cref="SendTo"/>.</param>
+/// <summary>
+/// An encoded message for one or more actors. The bytes are copied into a <see cref="Frame"/> only if the fast path is
+/// unavailable.
+/// </summary>
+/// <param name="bytes">The encoded message. The caller may reuse the buffer after the last call to <see cref="SendTo"/>.</param>
 internal ref struct OutgoingFrame(ReadOnlySpan<byte> bytes)
 {
     private readonly ReadOnlySpan<byte> _bytes = bytes;

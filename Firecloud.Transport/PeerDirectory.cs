@@ -1,21 +1,25 @@
-// PeerDirectory.cs - who the peers are, as they proved it: for actors, which know only addresses.
+// Maps Akka addresses to authenticated peer identities, because actors only see the address of a sender.
 using System.Collections.Concurrent;
 using System.Runtime.CompilerServices;
 using Akka.Actor;
 
 namespace Firecloud.Transport;
 
-/// <summary>A peer with a session, as it proved it with a secret and by receiving at its address.</summary>
-/// <param name="Address">Its address, which is that of every <c>Sender</c> of its messages where foreign-senders is off.</param>
-/// <param name="Member">Its number among the members; -1 for others.</param>
-/// <param name="Client">The name of its secret in client-secrets, or "clients" for a secret without a name; null for who proved
-/// the members' secret, and where there are no secrets.</param>
+/// <summary>The identity of a connected peer, which was verified with a secret and by address validation.</summary>
+/// <param name="Address">
+/// The peer's Akka address. If foreign-senders is off, every <c>Sender</c> of the peer's messages has this address.
+/// </param>
+/// <param name="Member">The peer's member ID, or -1 if the peer is not a cluster member.</param>
+/// <param name="Client">
+/// The name of the peer's secret in client-secrets, or "clients" for an unnamed secret. The value is null if the peer
+/// authenticated with the member secret or if no secrets are configured.
+/// </param>
 public sealed record PeerIdentity(Address Address, int Member, string? Client)
 {
     /// <summary>The negotiated protocol version: the highest version that both the peer and this process support.</summary>
     public byte Version { get; init; }
 
-    /// <summary>In words.</summary>
+    /// <summary>Returns a human-readable description of the peer.</summary>
     public override string ToString() =>
         Client is not null ? $"client {Client} at {Address}"
         : Member >= 0 ? $"member {Member} at {Address}"
@@ -29,7 +33,9 @@ internal sealed class PeerDirectory
     private readonly ConcurrentDictionary<Address, PeerIdentity> _peers = new();
     private readonly ConcurrentDictionary<Address, bool> _reachable = new();
 
-    /// <summary>That of a system; empty where no transport of ours runs.</summary>
+    /// <summary>
+    /// Returns the peer directory of an actor system. The directory is empty if the system does not use the UDP transport.
+    /// </summary>
     public static PeerDirectory Of(ActorSystem system) => All.GetValue(system, _ => new PeerDirectory());
 
     public PeerIdentity? Find(Address address) => _peers.GetValueOrDefault(address);
@@ -47,6 +53,8 @@ internal sealed class PeerDirectory
 
     public void Add(PeerIdentity peer) => _peers[peer.Address] = peer;
 
-    /// <summary>Removes exactly this one: its address may have another peer by now.</summary>
+    /// <summary>
+    /// Removes an identity only if it is still the current entry, because another peer may have taken over the address.
+    /// </summary>
     public void Remove(PeerIdentity peer) => _peers.TryRemove(new KeyValuePair<Address, PeerIdentity>(peer.Address, peer));
 }

@@ -1,26 +1,26 @@
-// PeerNews.cs - what becomes known of peers, for people (the log) and for actors (the system's event stream). Any thread.
+// This class is thread-safe.
 using Akka.Actor;
 using Akka.Event;
 
 namespace Firecloud.Transport;
 
-/// <summary>Tells what changed, until the transport stops.</summary>
-/// <param name="system">Whose event stream.</param>
-/// <param name="log">For people.</param>
-/// <param name="settings">Who the members are.</param>
+/// <summary>Publishes peer state changes to the log and to the Akka event stream until the transport stops.</summary>
+/// <param name="system">The actor system whose event stream receives the events.</param>
+/// <param name="log">The log that receives the state changes.</param>
+/// <param name="settings">The transport settings, which list the cluster members.</param>
 internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSettings settings)
 {
     private long _internalErrors;
     private long _suspicions;
     private volatile bool _isOver;
 
-    /// <summary>Nothing is told any more.</summary>
+    /// <summary>Gets whether publishing has stopped because the transport is shutting down.</summary>
     public bool IsOver => _isOver;
 
-    /// <summary>Bugs that were caught.</summary>
+    /// <summary>Gets the number of unexpected exceptions caught in the transport.</summary>
     public long InternalErrors => Interlocked.Read(ref _internalErrors);
 
-    /// <summary>How often a peer was suspected.</summary>
+    /// <summary>Gets the number of times that a peer was suspected of having failed.</summary>
     public long Suspicions => Interlocked.Read(ref _suspicions);
 
     public void End() => _isOver = true;
@@ -30,7 +30,7 @@ internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSetti
         if (_isOver)
             return;
         PeerDirectory.Of(system).SetReachable(change.Peer, true);
-        log.Info("F104 UDP to {0} works", change.Peer);
+        log.Info("F104 Peer {Peer} is reachable over UDP.", change.Peer);
         system.EventStream.Publish(change);
     }
 
@@ -39,9 +39,9 @@ internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSetti
         if (_isOver)
             return;
         PeerDirectory.Of(system).SetReachable(change.Peer, false);
-        const string Words = "F106 UDP to {0} is dead: no round trip for {1:0} ms";
+        const string Words = "F106 Peer {Peer} is unreachable over UDP: no round trip completed for {SilenceMs:0} ms.";
         var (peer, silentMs) = (change.Peer, change.SilentFor.TotalMilliseconds);
-        // Clients come and go: each command of the command line is one.
+        // A client disconnect is not a warning, because it is routine: every CLI command connects as a short-lived client.
         if (settings.Members.Count > 0 && !settings.Members.Contains($"{peer.Host}:{peer.Port}"))
             log.Info(Words, peer, silentMs);
         else
@@ -61,15 +61,15 @@ internal sealed class PeerNews(ActorSystem system, ILoggingAdapter log, UdpSetti
     public void OnRouteChanged(RouteChanged change)
     {
         if (change.Relays.Count > 0)
-            log.Warning("F105 {0}", change.ToString());
+            log.Warning("F105 {RouteChange}", change.ToString());
         else
-            log.Info("F105 {0}", change.ToString());
+            log.Info("F105 {RouteChange}", change.ToString());
         system.EventStream.Publish(change);
     }
 
     public void OnInternalError(Exception cause, string where)
     {
         Interlocked.Increment(ref _internalErrors);
-        log.Error(cause, "F108 A bug in the UDP transport, at {0}; the session with it starts anew. Please report it", where);
+        log.Error(cause, "F108 Internal error in the UDP transport ({Context}). The affected session is restarted. Please report this bug.", where);
     }
 }

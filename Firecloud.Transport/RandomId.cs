@@ -2,10 +2,12 @@ using System.Security.Cryptography;
 
 namespace Firecloud.Transport;
 
-/// <summary>Numbers that nobody can guess, and that never come twice.</summary>
+/// <summary>Generates cryptographically random 64-bit IDs, which are unpredictable and practically unique.</summary>
 internal static class RandomId
 {
-    /// <summary>64 random bits, neither 0 nor the largest number: protocols keep these two for themselves.</summary>
+    /// <summary>
+    /// Returns a random 64-bit ID. The result is never 0 or ulong.MaxValue, because the protocols reserve those values.
+    /// </summary>
     public static ulong Draw()
     {
         Span<byte> bytes = stackalloc byte[8];

@@ -1,18 +1,22 @@
 namespace Firecloud.Transport;
 
-/// <summary>A file that holds a secret: who else may read it.</summary>
+/// <summary>Checks the permissions of a file that contains a secret.</summary>
 internal static class SecretFile
 {
     private const UnixFileMode Group = UnixFileMode.GroupRead | UnixFileMode.GroupWrite;
     private const UnixFileMode Others = UnixFileMode.OtherRead | UnixFileMode.OtherWrite;
 
-    /// <summary>Says that others may read or change the file, where whoever runs this can mend that, as ssh does.</summary>
-    /// <param name="path">The file, or a link to it.</param>
-    /// <returns>With the command that mends it; null where nothing is wrong, or the file is not ours to change: secrets that are
-    /// mounted into a container are read-only, and have the modes that the container's makers chose. Root may let a group read
-    /// its file.</returns>
-    /// <exception cref="IOException">It can't be opened.</exception>
-    /// <exception cref="UnauthorizedAccessException">It can't be opened.</exception>
+    /// <summary>
+    /// Checks, as ssh does, whether other users can read or modify a file whose permissions this process can change.
+    /// </summary>
+    /// <param name="path">The path of the file or of a symbolic link to it.</param>
+    /// <returns>
+    /// An error message that includes the command to fix the permissions, or null if they are acceptable. The result is also null
+    /// if this process cannot change the permissions, as with secrets mounted read-only into a container. Group read access is
+    /// allowed if the process runs as root.
+    /// </returns>
+    /// <exception cref="IOException">The file cannot be opened.</exception>
+    /// <exception cref="UnauthorizedAccessException">Access to the file is denied.</exception>
     public static string? WhyExposed(string path)
     {
         if (OperatingSystem.IsWindows())
@@ -24,12 +28,13 @@ internal static class SecretFile
             return null;
         try
         {
-            File.SetUnixFileMode(file, mode); // changes nothing, and tells whether this process could
+            // Setting the same mode changes nothing, but tests whether this process can change the permissions.
+            File.SetUnixFileMode(file, mode);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             return null;
         }
-        return $"others on this machine can read or change the file {path}; keep it to yourself: chmod 600 {path}";
+        return $"other users can read or modify the file {path}. Restrict access with: chmod 600 {path}";
     }
 }

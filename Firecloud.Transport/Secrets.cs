@@ -1,4 +1,4 @@
-// Secrets.cs - reads the secrets of the configuration. No message of it ever holds one.
+// Error messages in this file must never contain a secret.
 using System.Buffers.Text;
 using System.Security.Cryptography;
 using Akka.Configuration;
@@ -7,45 +7,47 @@ using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport;
 
-/// <summary>Where secrets come from.</summary>
+/// <summary>Generates secrets, and reads and validates the secrets in the configuration.</summary>
 internal static class Secrets
 {
     private const string FilePrefix = "file:";
     private const int MaxName = 64;
 
-    /// <summary>Random bytes that a secret must stand for at least.</summary>
+    /// <summary>The minimum number of random bytes that a secret must encode.</summary>
     public const int MinBytes = 32;
 
-    /// <summary>A new secret: 32 random bytes as base64url, 43 characters.</summary>
+    /// <summary>Generates a new secret of 32 random bytes, encoded as 43 base64url characters.</summary>
     public static string New() => Base64Url.EncodeToString(RandomNumberGenerator.GetBytes(MinBytes));
 
-    /// <summary>The secret to give to clients: derived from one of the members', and not to be turned back.</summary>
-    /// <param name="members">A secret as in the configuration: the text itself, or "file:PATH", of which the first is
-    /// taken.</param>
-    /// <exception cref="ConfigurationException">The file can't be read, or the secret is too weak.</exception>
+    /// <summary>Derives a client secret from a member secret. The derivation is one-way.</summary>
+    /// <param name="members">
+    /// A member secret in configuration syntax: either the secret itself, or "file:PATH" to use the first secret in a file.
+    /// </param>
+    /// <exception cref="ConfigurationException">The file cannot be read, or the secret is too weak.</exception>
     public static string ForClients(string members) => KeyRing.ClientSecret(Expand("the secret", members).First());
 
-    /// <summary>What is wrong with a secret: it must be text that stands for 32 bytes or more, as hexadecimal digits, base64 or
-    /// base64url. The HMAC under it would take any text, but whoever records one datagram can try guesses by the
-    /// million.</summary>
-    /// <param name="secret">The text itself.</param>
-    /// <returns>For people, without a subject; null when nothing is.</returns>
+    /// <summary>
+    /// Checks that a secret encodes at least 32 bytes in hexadecimal, base64 or base64url. Weak secrets are rejected because an
+    /// attacker who captures one datagram can run an offline brute-force attack.
+    /// </summary>
+    /// <param name="secret">The secret to check.</param>
+    /// <returns>A description of the weakness to append to the secret's name, or null if the secret is acceptable.</returns>
     public static string? Weakness(string secret)
     {
         ArgumentNullException.ThrowIfNull(secret);
         Span<byte> bytes = stackalloc byte[2 * MinBytes];
         var count = Decode(secret, ref bytes);
         if (count < MinBytes)
-            return $"does not stand for {MinBytes} random bytes";
+            return $"does not encode {MinBytes} random bytes";
         var seen = new HashSet<byte>();
         foreach (var b in bytes[..MinBytes])
             seen.Add(b);
-        // Of 32 random bytes some 30 differ; fewer than 12 never do.
-        return seen.Count < 12 ? "repeats itself" : null;
+        // Among 32 random bytes about 30 values are distinct, and fewer than 12 practically never occur.
+        return seen.Count < 12 ? "is too repetitive to be random" : null;
     }
 
     /// <summary>Reads the secrets of a section whose types have been checked. Returns null if there are none.</summary>
-    /// <param name="section">The transport's section.</param>
+    /// <param name="section">The transport's configuration section.</param>
     /// <param name="acceptsDerived">True if clients may use the secrets that are derived from the members' secrets.</param>
     internal static KeyRing? Read(Config section, bool acceptsDerived)
     {
@@ -67,11 +69,12 @@ internal static class Secrets
         return clients.Count == 0
             ? null
             : throw new ConfigurationException(
-                $"{UdpSettings.Section}.client-secrets is set and secrets is not; the members need a secret of their own first."
+                $"{UdpSettings.Section}.client-secrets is set, but secrets is empty. Configure a member secret in secrets first."
             );
     }
 
-    // The first bytes that a text stands for, and how many those are altogether; 0 for other text.
+    // Decodes a secret, copies its first bytes to the buffer and returns the total decoded length. Returns 0 if the encoding is
+    // invalid.
     private static int Decode(string secret, ref Span<byte> bytes)
     {
         if (secret.Length > 4_096)
@@ -79,7 +82,7 @@ internal static class Secrets
         byte[] all;
         if (secret.All(char.IsAsciiHexDigit))
         {
-            // Hexadecimal digits are letters of base64 too, where they would count for more than they are worth.
+            // Try hexadecimal first, because hexadecimal text is also valid base64 and would then appear to contain more bytes.
             if (secret.Length % 2 != 0)
                 return 0;
             all = Convert.FromHexString(secret);
@@ -129,16 +132,16 @@ internal static class Secrets
         {
             if (key is "name" or "secret")
                 continue;
-            throw new ConfigurationException($"{at}.{key} is not known; a client has name and secret.");
+            throw new ConfigurationException($"{at}.{key} is not a known setting. A client entry supports only name and secret.");
         }
         var (name, from) = (Text("name"), Text("secret"));
         if (name.Length is 0 or > MaxName || !name.All(c => char.IsAsciiLetterOrDigit(c) || c is '.' or '_' or '-'))
         {
-            throw new ConfigurationException($"{at}.name must be 1 to {MaxName} letters, digits, dots, dashes and underscores.");
+            throw new ConfigurationException($"{at}.name must consist of 1 to {MaxName} letters, digits, dots, dashes or underscores.");
         }
         if (name is "members" or KeyRing.Unnamed)
         {
-            throw new ConfigurationException($"{at}.name = {name}: choose another name; this one stands for all of them.");
+            throw new ConfigurationException($"{at}.name = {name} is a reserved name. Choose another name.");
         }
         return (name, from);
 
@@ -146,7 +149,7 @@ internal static class Secrets
             entry.GetKey(key)?.GetString() is { } text
                 ? text.Trim()
                 : throw new ConfigurationException(
-                    $"{at}.{key} is missing or is not a string; write a client as {{ name = \"billing\", secret = \"file:PATH\" }}."
+                    $"{at}.{key} is missing or is not a string. Specify a client as {{ name = \"billing\", secret = \"file:PATH\" }}."
                 );
     }
 
@@ -154,7 +157,7 @@ internal static class Secrets
         secrets.Count <= most
             ? secrets
             : throw new ConfigurationException(
-                $"{name} has {secrets.Count} secrets; at most {most} are allowed. Take those out that nobody uses any more."
+                $"{name} has {secrets.Count} secrets, but at most {most} are allowed. Remove the secrets that are no longer in use."
             );
 
     private static List<string> Expand(string name, string entry)
@@ -171,11 +174,11 @@ internal static class Secrets
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException or NotSupportedException)
         {
-            throw new ConfigurationException($"{name}: the file {path} can't be read: {e.Message}", e);
+            throw new ConfigurationException($"{name}: cannot read the file {path}: {e.Message}", e);
         }
         var secrets = lines.Select(line => line.Trim()).Where(line => line.Length > 0).ToList();
         if (secrets.Count == 0)
-            throw new ConfigurationException($"{name}: the file {path} is empty; it needs one secret per line, newest first.");
+            throw new ConfigurationException($"{name}: the file {path} is empty. The file must contain one secret per line, newest first.");
         return [.. secrets.Select((secret, i) => Checked($"{name}, {path} line {i + 1}", secret))];
     }
 
@@ -183,7 +186,7 @@ internal static class Secrets
         Weakness(secret) is not { } weakness
             ? secret
             : throw new ConfigurationException(
-                $"{name} has {secret.Length} characters and {weakness}. Make one with: firecloud new-secret. Then "
+                $"{name} has {secret.Length} characters and {weakness}. Generate a secret with: firecloud new-secret. Then "
                     + "roll it out as described in docs/runbook.md, Secrets."
             );
 }

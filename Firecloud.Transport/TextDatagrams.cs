@@ -1,4 +1,4 @@
-// TextDatagrams.cs - text datagrams (GET [, PUT [), which share the port and have no session and no seal.
+// Text datagrams start with "GET [" or "PUT [". They use the transport's port but have no session and are not encrypted.
 using System.Net;
 using Akka.Event;
 using Firecloud.Transport.Datagrams;
@@ -8,11 +8,15 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport;
 
-/// <summary>Hands texts to who asked for them. The receive thread's; answers come from any.</summary>
-/// <param name="settings">Whether texts are taken from other machines.</param>
-/// <param name="sender">Carries the answers.</param>
-/// <param name="refusals">Counts what is not taken.</param>
-/// <param name="log">Gets the handler's first failure.</param>
+/// <summary>
+/// Passes text datagrams to the registered handler on the receive thread. Responses may be sent from any thread.
+/// </summary>
+/// <param name="settings">
+/// The transport settings, which determine whether text datagrams from other machines are accepted.
+/// </param>
+/// <param name="sender">The sender that transmits the responses.</param>
+/// <param name="refusals">The tracker that counts rejected datagrams.</param>
+/// <param name="log">The log that receives the first exception of the handler.</param>
 internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender, Refusals refusals, ILoggingAdapter log)
 {
     private readonly LoopbackRoute _loopback = new();
@@ -27,14 +31,17 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
 
     public static bool IsText(ReadOnlySpan<byte> datagram) => datagram.StartsWith("GET ["u8) || datagram.StartsWith("PUT ["u8);
 
-    /// <summary>Longest answer to a text, bytes: beyond this machine nobody has proved that the sender's address is
-    /// his.</summary>
+    /// <summary>
+    /// Returns the maximum size of a response in bytes. A response to a remote address is limited to the size of the request,
+    /// because the unverified address could be used for an amplification attack.
+    /// </summary>
     public static int MaxAnswerBytes(IPAddress to, int askedBytes) =>
         IPAddress.IsLoopback(to) ? DatagramHeader.MaxDatagram : askedBytes;
 
     public void Take(ReadOnlySpan<byte> text, SocketAddress from)
     {
-        // They have no seal: where others need one, texts come from this machine only.
+        // Text datagrams are unauthenticated. If a secret is configured, accept them only from this machine unless allow-insecure
+        // is on.
         if (settings.Ring is not null && !settings.AllowInsecure && !_loopback.IsOwn(from, MonotonicClock.NowUs))
         {
             refusals.Count(DatagramError.Unsealed, from, MonotonicClock.NowUs);
@@ -49,10 +56,10 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
         }
         catch (Exception e)
         {
-            // The first one is worth a line; a flood of them is only counted.
+            // Log only the first exception, so that a flood of requests cannot fill the log.
             if (_handlerErrors++ > 0)
                 return;
-            log.Error(e, "F113 The handler of text datagrams failed; further failures are only counted");
+            log.Error(e, "F113 The text datagram handler threw an exception. Further exceptions are counted but not logged.");
         }
     }
 
@@ -66,7 +73,7 @@ internal sealed class TextDatagrams(UdpSettings settings, DatagramSender sender,
             _sender = sender;
             From = (IPEndPoint)new IPEndPoint(IPAddress.Any, 0).Create(from);
             MaxBytes = MaxAnswerBytes(From.Address, askedBytes);
-            _to = From.Serialize(); // a copy: the receive thread uses its own again
+            _to = From.Serialize(); // Copy the address because the receive thread reuses its SocketAddress instance.
         }
 
         public IPEndPoint From { get; }

@@ -1,190 +1,213 @@
-// TransportStatistics.cs - a snapshot of everything the transport counts. Counts only grow; peers come and go.
+// Snapshots of the transport's statistics. Cumulative counters never decrease, but the set of peers can change between snapshots.
 using Akka.Actor;
 
 namespace Firecloud.Transport;
 
-/// <summary>Counters of the whole transport.</summary>
-/// <param name="LocalAddress">Where it listens.</param>
-/// <param name="Peers">Per peer.</param>
+/// <summary>A snapshot of the statistics of the whole transport.</summary>
+/// <param name="LocalAddress">The address on which the transport listens.</param>
+/// <param name="Peers">The statistics of each peer.</param>
 public sealed record TransportStatistics(Address LocalAddress, IReadOnlyList<PeerStatistics> Peers)
 {
-    /// <summary>Datagrams received, of any kind.</summary>
+    /// <summary>Gets the total number of datagrams received.</summary>
     public long DatagramsIn { get; init; }
 
-    /// <summary>Datagrams sent, of any kind.</summary>
+    /// <summary>Gets the total number of datagrams sent.</summary>
     public long DatagramsOut { get; init; }
 
-    /// <summary>Bytes of UDP payload received.</summary>
+    /// <summary>Gets the number of UDP payload bytes received.</summary>
     public long BytesIn { get; init; }
 
-    /// <summary>Bytes of UDP payload sent.</summary>
+    /// <summary>Gets the number of UDP payload bytes sent.</summary>
     public long BytesOut { get; init; }
 
-    /// <summary>Dropped: too short, unknown version or kind, or bad fields.</summary>
+    /// <summary>
+    /// Gets the number of datagrams dropped because they were truncated or had an unknown version, an unknown kind or an invalid
+    /// field.
+    /// </summary>
     public long Malformed { get; init; }
 
-    /// <summary>Dropped: damaged on the way.</summary>
+    /// <summary>Gets the number of datagrams dropped because of a checksum mismatch.</summary>
     public long WrongChecksum { get; init; }
 
-    /// <summary>Dropped: sealed with a secret that this node doesn't have.</summary>
+    /// <summary>
+    /// Gets the number of datagrams dropped because they were encrypted with a secret that this node does not have.
+    /// </summary>
     public long WrongKey { get; init; }
 
-    /// <summary>Dropped: the seal does not fit.</summary>
+    /// <summary>Gets the number of datagrams dropped because they failed authentication.</summary>
     public long Forged { get; init; }
 
-    /// <summary>Dropped: taken before. Networks repeat datagrams too.</summary>
+    /// <summary>
+    /// Gets the number of datagrams dropped as replays. The count includes datagrams that the network duplicated.
+    /// </summary>
     public long Replayed { get; init; }
 
-    /// <summary>Dropped: not sealed, though this node has a secret.</summary>
+    /// <summary>
+    /// Gets the number of datagrams dropped because they were not encrypted although this node requires a secret.
+    /// </summary>
     public long Unsealed { get; init; }
 
-    /// <summary>Dropped messages that their sender may not send: of clients to where only members may, and system
-    /// messages.</summary>
+    /// <summary>
+    /// Gets the number of messages dropped because the sender was not authorized, such as system messages or client messages to
+    /// member-only actors.
+    /// </summary>
     public long MessagesRefused { get; init; }
 
-    /// <summary>Handshakes of versions of the transport that this process does not speak.</summary>
+    /// <summary>Gets the number of handshakes rejected because of an unsupported protocol version.</summary>
     public long WrongVersion { get; init; }
 
-    /// <summary>Bytes that clients hold (client-buffers).</summary>
+    /// <summary>Gets the number of bytes that clients currently use of the client-buffers limit.</summary>
     public long ClientBytes { get; init; }
 
-    /// <summary>Dropped: of no session that this node knows.</summary>
+    /// <summary>Gets the number of datagrams dropped because their session is unknown.</summary>
     public long UnknownSession { get; init; }
 
-    /// <summary>Text datagrams (GET [, PUT [) received.</summary>
+    /// <summary>Gets the number of text datagrams received, which start with "GET [" or "PUT [".</summary>
     public long TextDatagrams { get; init; }
 
-    /// <summary>Exceptions of the text handler.</summary>
+    /// <summary>Gets the number of exceptions thrown by the text datagram handler.</summary>
     public long TextHandlerErrors { get; init; }
 
-    /// <summary>Datagrams that the kernel refused to send.</summary>
+    /// <summary>Gets the number of datagrams that the kernel failed to send.</summary>
     public long SendErrors { get; init; }
 
-    /// <summary>System calls that sent datagrams; one takes several.</summary>
+    /// <summary>Gets the number of send system calls. One call can send several datagrams.</summary>
     public long SendCalls { get; init; }
 
-    /// <summary>System calls that brought datagrams.</summary>
+    /// <summary>Gets the number of receive system calls that returned at least one datagram.</summary>
     public long ReceiveCalls { get; init; }
 
-    /// <summary>Datagrams that the kernel dropped because the receive buffer was full; -1 where it does not tell (only Linux
-    /// does).</summary>
+    /// <summary>
+    /// Gets the number of datagrams that the kernel dropped because the receive buffer was full, or -1 if the platform does not
+    /// report it. Only Linux reports this value.
+    /// </summary>
     public long KernelDrops { get; init; }
 
-    /// <summary>Datagrams passed on for other members.</summary>
+    /// <summary>Gets the number of datagrams that this node relayed for other members.</summary>
     public long Relayed { get; init; }
 
-    /// <summary>Dropped: to be relayed, or relayed, but not from a member for a member by a way that makes sense.</summary>
+    /// <summary>Gets the number of relay datagrams dropped because their source, destination or route was invalid.</summary>
     public long RelayRefused { get; init; }
 
-    /// <summary>Dropped: more to relay than relay-rate.</summary>
+    /// <summary>Gets the number of datagrams that were not relayed because relay-rate was exceeded.</summary>
     public long RelayOverRate { get; init; }
 
-    /// <summary>Datagrams for this node that a relay passed on.</summary>
+    /// <summary>Gets the number of datagrams that this node received through a relay.</summary>
     public long ArrivedByRelay { get; init; }
 
-    /// <summary>Datagrams of this node given to a relay.</summary>
+    /// <summary>Gets the number of datagrams that this node sent through a relay.</summary>
     public long SentByRelay { get; init; }
 
-    /// <summary>Datagrams sent over a second path too, because something seemed lost.</summary>
+    /// <summary>
+    /// Gets the number of redundant datagram copies sent over additional paths because packet loss was suspected.
+    /// </summary>
     public long SecondPaths { get; init; }
 
-    /// <summary>Changes of routes to members.</summary>
+    /// <summary>Gets the number of times that the route to a member changed.</summary>
     public long RouteChanges { get; init; }
 
-    /// <summary>How often a peer was suspected, rightly or not.</summary>
+    /// <summary>Gets the number of times that a peer was suspected, including false suspicions.</summary>
     public long Suspicions { get; init; }
 
-    /// <summary>Bugs that were caught; each is in the log.</summary>
+    /// <summary>Gets the number of unexpected exceptions caught in the transport. Each exception is also logged.</summary>
     public long InternalErrors { get; init; }
 
-    /// <summary>What the kernel granted, bytes.</summary>
+    /// <summary>Gets the size of the socket receive buffer that the kernel granted, in bytes.</summary>
     public int ReceiveBuffer { get; init; }
 
-    /// <summary>What the kernel granted, bytes.</summary>
+    /// <summary>Gets the size of the socket send buffer that the kernel granted, in bytes.</summary>
     public int SendBuffer { get; init; }
 }
 
-/// <summary>Counters of one peer, over all its sessions.</summary>
-/// <param name="Peer">Its address as it announced it; null before its first handshake.</param>
-/// <param name="EndPoint">Where datagrams to it go.</param>
+/// <summary>A snapshot of the statistics of one peer, accumulated over all its sessions.</summary>
+/// <param name="Peer">The Akka address that the peer advertised, or null before the first handshake.</param>
+/// <param name="EndPoint">The IP address and port of the peer.</param>
 public sealed record PeerStatistics(Address? Peer, string EndPoint)
 {
-    /// <summary>Whether there is a session.</summary>
+    /// <summary>Gets whether a session with the peer exists.</summary>
     public bool Connected { get; init; }
 
-    /// <summary>Sessions with it since this node started; more than one when either side started again or gave the other
-    /// up.</summary>
+    /// <summary>
+    /// Gets the number of sessions with the peer since this node started. The value exceeds 1 if the peer restarted or either
+    /// side closed a session.
+    /// </summary>
     public int Sessions { get; init; }
 
-    /// <summary>The client that it proved to be: its name in client-secrets; null for others.</summary>
+    /// <summary>Gets the peer's authenticated name from client-secrets, or null if the peer is not a client.</summary>
     public string? Client { get; init; }
 
-    /// <summary>Of a client: bytes that its session holds.</summary>
+    /// <summary>
+    /// Gets the number of bytes that the peer's session uses of the client-buffers limit, or 0 if the peer is not a client.
+    /// </summary>
     public long HeldBytes { get; init; }
 
-    /// <summary>Whether round trips are seen.</summary>
+    /// <summary>Gets whether round trips to the peer currently complete.</summary>
     public bool Reachable { get; init; }
 
-    /// <summary>Its number among the members; -1 for a client, or when this node is no member.</summary>
+    /// <summary>Gets the peer's member ID, or -1 if the peer or this node is not a member.</summary>
     public int Member { get; init; } = -1;
 
-    /// <summary>Of a member: its datagrams arrive here directly.</summary>
+    /// <summary>Gets whether the peer is a member from which this node receives datagrams directly.</summary>
     public bool Heard { get; init; }
 
-    /// <summary>Of a member: a way to it is known.</summary>
+    /// <summary>Gets whether the peer is a member to which a route is known.</summary>
     public bool RouteKnown { get; init; }
 
-    /// <summary>Of a member: "host:port" of the relays on the way to it.</summary>
+    /// <summary>
+    /// Gets the "host:port" names of the relays on the route to the peer. The list is empty for a direct route.
+    /// </summary>
     public IReadOnlyList<string> Relays { get; init; } = [];
 
-    /// <summary>Session datagrams received.</summary>
+    /// <summary>Gets the number of session datagrams received from the peer.</summary>
     public long DatagramsIn { get; init; }
 
-    /// <summary>Session datagrams sent.</summary>
+    /// <summary>Gets the number of session datagrams sent to the peer.</summary>
     public long DatagramsOut { get; init; }
 
-    /// <summary>Bytes of session datagrams received.</summary>
+    /// <summary>Gets the total size of the session datagrams received, in bytes.</summary>
     public long BytesIn { get; init; }
 
-    /// <summary>Bytes of session datagrams sent.</summary>
+    /// <summary>Gets the total size of the session datagrams sent, in bytes.</summary>
     public long BytesOut { get; init; }
 
-    /// <summary>Datagrams with frames that make no sense.</summary>
+    /// <summary>Gets the number of received datagrams that contained an invalid frame.</summary>
     public long Malformed { get; init; }
 
-    /// <summary>Datagrams received again.</summary>
+    /// <summary>Gets the number of duplicate datagrams received.</summary>
     public long Duplicates { get; init; }
 
-    /// <summary>Frames sent again.</summary>
+    /// <summary>Gets the number of retransmitted frames.</summary>
     public long Retransmitted { get; init; }
 
-    /// <summary>Datagrams found lost.</summary>
+    /// <summary>Gets the number of sent datagrams that were declared lost.</summary>
     public long Lost { get; init; }
 
-    /// <summary>Of those, datagrams whose acknowledgement came after all: they were late, not lost.</summary>
+    /// <summary>Gets the number of datagrams that were declared lost but were acknowledged later.</summary>
     public long LostInError { get; init; }
 
-    /// <summary>Largest datagram that the path is known to carry, bytes; 0 without a session.</summary>
+    /// <summary>
+    /// Gets the largest datagram size that the path is known to support, in bytes, or 0 if there is no session.
+    /// </summary>
     public int DatagramSize { get; init; }
 
-    /// <summary>Messages received whole.</summary>
+    /// <summary>Gets the number of complete messages received.</summary>
     public long MessagesIn { get; init; }
 
-    /// <summary>Messages dropped because the link was dead.</summary>
+    /// <summary>Gets the number of outgoing messages dropped, typically because the peer was unreachable.</summary>
     public long MessagesDropped { get; init; }
 
-    /// <summary>Smoothed round trip, microseconds; 0 before the first one.</summary>
+    /// <summary>Gets the smoothed round-trip time in microseconds, or 0 before the first sample.</summary>
     public long RoundTripMicros { get; init; }
 
-    /// <summary>Bytes sent and not yet acknowledged.</summary>
+    /// <summary>Gets the number of bytes that were sent and are not yet acknowledged.</summary>
     public long BytesInFlight { get; init; }
 
-    /// <summary>Bytes that may be in flight.</summary>
+    /// <summary>Gets the congestion window in bytes.</summary>
     public long CongestionWindow { get; init; }
 
-    /// <summary>Open associations.</summary>
+    /// <summary>Gets the number of open associations.</summary>
     public int Associations { get; init; }
 
-    /// <summary>Bytes accepted from Akka and not yet acknowledged.</summary>
+    /// <summary>Gets the number of message bytes that are queued or not yet acknowledged.</summary>
     public long QueuedBytes { get; init; }
 }

@@ -1,8 +1,9 @@
-// UdpNode.cs - all that one transport consists of, put together, and its timer thread.
+// Composes the parts of a transport and runs its timer thread.
 //
-// PARTS    DatagramReceiver reads datagrams, on a thread of its own, and hands them to a link (PeerLink) by LinkTable, or to the
-//          Doorkeeper. RoutedNetwork carries those that leave, RouteKeeper finds their ways. Alarm wakes the timer thread.
-// THREADS  both are threads of their own, because a busy thread pool must not make peers look dead.
+// DatagramReceiver reads datagrams and dispatches them through LinkTable to a PeerLink, or to the HandshakeListener.
+// RoutedNetwork sends datagrams over the routes that RouteManager maintains. Alarm wakes the timer thread.
+//
+// The receive thread and the timer thread are dedicated threads, so that a busy thread pool cannot make peers appear unreachable.
 using System.Net;
 using Akka.Actor;
 using Akka.Event;
@@ -17,7 +18,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport;
 
-/// <summary>Runs one transport: from its socket to the links with its peers.</summary>
+/// <summary>Runs one instance of the transport, including its socket and the links to its peers.</summary>
 internal sealed class UdpNode
 {
     private const long TidyIntervalUs = 10_000_000;
@@ -31,8 +32,10 @@ internal sealed class UdpNode
     private volatile PeerClaim _claim;
     private volatile bool _isClosing;
 
-    /// <summary>Binds and starts to receive; no association comes in before <see cref="Listener"/> is set.</summary>
-    /// <exception cref="System.Net.Sockets.SocketException">The address can't be bound.</exception>
+    /// <summary>
+    /// Binds the socket and starts receiving. Incoming associations are accepted only after <see cref="Listener"/> is set.
+    /// </summary>
+    /// <exception cref="System.Net.Sockets.SocketException">The address cannot be bound.</exception>
     public UdpNode(UdpSettings settings, ActorSystem system, IPAddress bind, ILoggingAdapter log)
     {
         (Settings, Log) = (settings, log);
@@ -61,31 +64,31 @@ internal sealed class UdpNode
         _receiver.Start();
         new Thread(TimerLoop) { IsBackground = true, Name = "firecloud-udp-timer" }.Start();
         log.Info(
-            "F115 UDP transport on {0}, {3}, kernel buffers {1} KiB to receive and {2} KiB to send",
+            "F115 UDP transport is listening on {Address} (receive buffer {ReceiveBufferKiB} KiB, send buffer {SendBufferKiB} KiB, {Security}).",
             LocalAddress,
             _buffers.ReceiveBytes / 1024,
             _buffers.SendBytes / 1024,
-            settings.Ring is null ? "not sealed" : "sealed"
+            settings.Ring is null ? "unencrypted" : "encrypted and authenticated"
         );
         if (_buffers.ReceiveBytes < settings.ReceiveBufferBytes)
         {
-            log.Warning("F116 {0}", UdpSocket.TooSmall(_buffers.ReceiveBytes, settings.ReceiveBufferBytes));
+            log.Warning("F116 {Warning}", UdpSocket.TooSmall(_buffers.ReceiveBytes, settings.ReceiveBufferBytes));
         }
     }
 
     public UdpSettings Settings { get; }
 
-    /// <summary>The protocol versions that this process advertises in handshakes.</summary>
+    /// <summary>Gets the protocol versions that this process advertises in handshakes.</summary>
     public VersionRange Versions { get; }
 
     public ILoggingAdapter Log { get; }
 
     public Address LocalAddress { get; }
 
-    /// <summary>The same as others know it.</summary>
+    /// <summary>Gets the local address with the "akka." scheme prefix, as it appears in actor paths.</summary>
     public Address AkkaAddress => LocalAddress.WithProtocol("akka." + UdpTransport.Scheme);
 
-    /// <summary>This process's incarnation.</summary>
+    /// <summary>Gets the random ID that distinguishes this process from earlier processes at the same address.</summary>
     public ulong Boot { get; } = RandomId.Draw();
 
     public Alarm Alarm { get; } = new();
@@ -94,7 +97,7 @@ internal sealed class UdpNode
 
     public RoutedNetwork Network { get; }
 
-    /// <summary>Null for a node that is no member.</summary>
+    /// <summary>Gets the route manager, or null if this node is not a cluster member.</summary>
     public RouteKeeper? Routes => _routes;
 
     public HandshakeDatagrams Handshakes { get; }
@@ -103,32 +106,34 @@ internal sealed class UdpNode
 
     public PeerNews News { get; }
 
-    /// <summary>What clients hold; null without a secret, where nobody can be told from another.</summary>
+    /// <summary>
+    /// Gets the memory budget of the clients, or null if no secret is configured and clients cannot be identified.
+    /// </summary>
     public ClientBudgets? Clients { get; }
 
-    /// <summary>Who has a session.</summary>
+    /// <summary>Gets the directory of the peers that have a session.</summary>
     public PeerDirectory Peers { get; }
 
-    /// <summary>Which frames need not go by Akka.</summary>
+    /// <summary>Gets the fast path, which lets frames bypass Akka.Remote.</summary>
     public FrameWays Frames { get; }
 
-    /// <summary>Judges what peers call themselves.</summary>
+    /// <summary>Gets the validator for the addresses that peers claim in their handshakes.</summary>
     public PeerClaim Claim => _claim;
 
     public Refusals Refusals { get; }
 
     public IAssociationEventListener? Listener { get; set; }
 
-    /// <summary>Whether datagrams are never fragmented, so that probes can find out what a path carries.</summary>
+    /// <summary>Gets whether path MTU discovery is possible, which requires IP fragmentation to be disabled.</summary>
     public bool MayProbeSizes => _socket.NeverFragments;
 
-    /// <summary>Whether datagrams wait to be read, or were read and wait to be taken.</summary>
+    /// <summary>Gets whether any received datagrams are unread or are still being processed.</summary>
     public bool HasDatagramsWaiting => _receiver.HasWaiting;
 
     public bool IsStopped => _isClosing || Alarm.IsOff;
 
-    /// <summary>Others are members from now on. Sessions go on; the ways are looked for anew.</summary>
-    /// <param name="names">"host:port" in lower case, by number; empty where no member is.</param>
+    /// <summary>Replaces the list of cluster members. Existing sessions are kept, and all routes are recomputed.</summary>
+    /// <param name="names">The lowercase "host:port" names, indexed by member ID. The name of a vacant slot is empty.</param>
     public void SetMembers(IReadOnlyList<string> names)
     {
         Settings.Members = names;
@@ -139,7 +144,7 @@ internal sealed class UdpNode
             (Network.Overlay, _routes) = (null, null);
             return;
         }
-        // Addresses need no waiting; names are looked up by the timer.
+        // IP addresses resolve synchronously. Host names resolve in the background, and the timer retries failed lookups.
         _ = members.ResolveAsync(heard: 0);
         var router = new Router(
             members.Self,
@@ -158,10 +163,10 @@ internal sealed class UdpNode
 
     public void Inject(IPEndPoint peer, ReadOnlySpan<byte> datagram) => _socket.Send(datagram, peer.Serialize());
 
-    /// <summary>Ends the session with a peer and begins a new one; nothing where there is none.</summary>
+    /// <summary>Closes the session with a peer and establishes a new session. Does nothing if there is no session.</summary>
     public void Renew(IPEndPoint peer) => Links.ByKey(PeerKey.Of(peer))?.Renew();
 
-    /// <summary>Flushes for a bounded time, says goodbye, closes.</summary>
+    /// <summary>Flushes the queued data for a limited time, notifies all peers and closes the socket.</summary>
     public async Task ShutdownAsync()
     {
         _isClosing = true;
@@ -175,7 +180,7 @@ internal sealed class UdpNode
         Stop();
     }
 
-    /// <summary>Closes the socket at once.</summary>
+    /// <summary>Closes the socket immediately without notifying the peers.</summary>
     public void Stop()
     {
         News.End();
@@ -183,7 +188,7 @@ internal sealed class UdpNode
         _socket.Dispose();
     }
 
-    /// <summary>A snapshot of all counters.</summary>
+    /// <summary>Returns a snapshot of all transport statistics.</summary>
     public TransportStatistics Snapshot() =>
         new(AkkaAddress, [.. Links.All.Select(link => Network.WithRoute(link.Snapshot(), link.Key))])
         {

@@ -1,4 +1,4 @@
-// UdpSettings.cs - the transport's section of the configuration, checked. Every message names key, value and limit.
+// The validated settings of the transport. Every validation error states the key, the value and the allowed range.
 using System.Globalization;
 using System.Net;
 using Akka.Actor;
@@ -22,9 +22,9 @@ internal sealed class UdpSettings
     private static readonly Config Defaults = UdpTransport.DefaultConfig().GetConfig(Section);
     private readonly Config _config;
 
-    /// <summary>Reads the section.</summary>
-    /// <param name="config">The section itself, as Akka hands it to a transport.</param>
-    /// <exception cref="ConfigurationException">A key is missing, malformed or out of its range.</exception>
+    /// <summary>Reads and validates the transport's configuration section.</summary>
+    /// <param name="config">The transport's configuration section, as Akka passes it to the transport.</param>
+    /// <exception cref="ConfigurationException">A setting is missing, malformed or out of range.</exception>
     public UdpSettings(Config config)
     {
         SettingTypes.Check(config, Defaults, Section);
@@ -67,10 +67,10 @@ internal sealed class UdpSettings
         Members = [.. Strings("members").Select(CheckedPeer)];
         if (Members.Count > ProbePayload.MaxMembers)
         {
-            throw Bad("members", $"{Members.Count} entries", $"at most {ProbePayload.MaxMembers}");
+            throw Bad("members", $"{Members.Count} entries", $"must have at most {ProbePayload.MaxMembers} entries");
         }
         foreach (var twice in Members.GroupBy(m => m).Where(g => g.Count() > 1))
-            throw Bad("members", twice.Key, "each once");
+            throw Bad("members", twice.Key, "each member must be listed only once");
         var intervalUs = TimeUs("probe-interval", 10, 1_000);
         Routes = new RouteSettings(
             intervalUs,
@@ -92,26 +92,27 @@ internal sealed class UdpSettings
         {
             // Reject an empty list, because it disables the restriction and would give clients the same access as members.
             if (Ring is { Clients.Count: > 0 } && Strings(key).Count == 0)
-                throw Bad(key, "[]", "must not be empty when client secrets are accepted; list what clients may use");
+                throw Bad(key, "[]", "must not be empty when client secrets are accepted; list the values that clients may use");
         }
         if (IPAddress.TryParse(Hostname, out var bound))
             RequireSecretBeyond(bound);
     }
 
-    /// <summary>Refuses to listen to other machines without a secret.</summary>
-    /// <param name="bound">What <see cref="Hostname"/> stands for.</param>
-    /// <exception cref="ConfigurationException">It is no loopback address, there is no secret, and that is not
-    /// allowed.</exception>
+    /// <summary>Verifies that a secret is configured if the transport listens on a non-loopback address.</summary>
+    /// <param name="bound">The IP address to which <see cref="Hostname"/> resolves.</param>
+    /// <exception cref="ConfigurationException">
+    /// The address is not a loopback address, no secret is configured, and allow-insecure is off.
+    /// </exception>
     public void RequireSecretBeyond(IPAddress bound)
     {
         if (Ring is not null || AllowInsecure || IPAddress.IsLoopback(bound))
             return;
         throw new ConfigurationException(
-            $"{Section}.hostname = {Hostname}: without a secret only this machine itself "
-                + "(127.0.0.1) may be served, as everybody who reaches the port could read and write everything. "
+            $"{Section}.hostname = {Hostname}: without a secret, the transport may only listen on a loopback address "
+                + "(127.0.0.1), because anyone who can reach the port could read and write all data. "
                 + $"Set {Section}.secrets = [\"file:PATH\"] "
-                + "to the same on all nodes (make one: firecloud new-secret), or write allow-insecure = on there if the network "
-                + "itself keeps strangers away. Details: docs/operations.md, Secrets."
+                + "with the same secret on all nodes (generate one with: firecloud new-secret), or set allow-insecure = on if the network "
+                + "is trusted. See docs/operations.md, Secrets."
         );
     }
 
@@ -131,42 +132,48 @@ internal sealed class UdpSettings
     public int DatagramsPerCall { get; }
     public int FaultSeed { get; }
 
-    /// <summary>Whether frames may bypass Akka.Remote's mailboxes.</summary>
+    /// <summary>Gets whether frames may bypass the mailboxes of Akka.Remote.</summary>
     public bool FastPath { get; }
 
-    /// <summary>"host:port" in lower case, by number.</summary>
-    /// <remarks>Others take their places when members change.</remarks>
+    /// <summary>Gets or sets the lowercase "host:port" names of the cluster members, indexed by member ID.</summary>
+    /// <remarks>The list is replaced when the cluster membership changes.</remarks>
     public IReadOnlyList<string> Members
     {
         get => Volatile.Read(ref _members);
         set => Volatile.Write(ref _members, value);
     }
 
-    /// <summary>Times of probes and routes.</summary>
+    /// <summary>Gets the timing parameters of link probing and routing.</summary>
     public RouteSettings Routes { get; }
 
-    /// <summary>Bytes per second that are relayed for others.</summary>
+    /// <summary>Gets the maximum rate at which this node relays data for other members, in bytes per second.</summary>
     public long RelayBytesPerSecond { get; }
 
-    /// <summary>Null without a secret.</summary>
+    /// <summary>Gets the key ring, or null if no secret is configured.</summary>
     public KeyRing? Ring { get; }
 
-    /// <summary>Listen to other machines without a secret; with one, take their text datagrams.</summary>
+    /// <summary>
+    /// Gets whether the transport may listen on a non-loopback address without a secret. If a secret is configured, this setting
+    /// allows text datagrams from other machines.
+    /// </summary>
     public bool AllowInsecure { get; }
 
-    /// <summary>What members may say, and whoever proved their secret; without a secret everybody.</summary>
+    /// <summary>
+    /// Gets the permissions of peers that authenticated with a member secret. If no secret is configured, these permissions apply
+    /// to all peers.
+    /// </summary>
     public MessageRights MemberRights { get; }
 
-    /// <summary>What peers may say that proved only a clients' secret.</summary>
+    /// <summary>Gets the permissions of peers that authenticated with a client secret.</summary>
     public MessageRights ClientRights { get; }
 
-    /// <summary>Bytes that all clients hold together before each is held to its share.</summary>
+    /// <summary>Gets the total number of bytes that clients may use before each client is limited to its fair share.</summary>
     public long ClientBufferBytes { get; }
 
-    /// <summary>Associations of a client's session.</summary>
+    /// <summary>Gets the maximum number of associations in the session of a client.</summary>
     public int MaxClientAssociations { get; }
 
-    // Times, microseconds.
+    // The following durations are in microseconds.
     public long AckDelayUs { get; }
     public long InitialProbeUs { get; }
     public long MinProbeUs { get; }
@@ -180,14 +187,18 @@ internal sealed class UdpSettings
     public long IdleReapUs { get; }
     public long ShutdownFlushUs { get; }
 
-    /// <summary>Room for the bytes that Akka's protocol adds after it has checked a payload against its maximum.</summary>
+    /// <summary>
+    /// The allowance, in bytes, for the envelope that Akka adds after checking a payload against the maximum frame size.
+    /// </summary>
     public const int FrameSlackBytes = 64;
 
-    /// <summary>What sessions with a peer use.</summary>
-    /// <param name="peer">Where it listens.</param>
-    /// <param name="kept">Whether it is one of <see cref="Members"/>.</param>
-    /// <param name="mayProbe">Whether the socket never fragments; else the loss of a probe would say nothing.</param>
-    /// <param name="account">What pays for it; null for who is no client.</param>
+    /// <summary>Creates the session settings for a peer.</summary>
+    /// <param name="peer">The IP address of the peer.</param>
+    /// <param name="kept">
+    /// True if the peer is one of the <see cref="Members"/>, whose sessions are kept alive permanently.
+    /// </param>
+    /// <param name="mayProbe">True if IP fragmentation is disabled, which path MTU discovery requires.</param>
+    /// <param name="account">The memory account of the session, or null if the peer is not a client.</param>
     public SessionSettings ForPeer(IPAddress peer, bool kept, bool mayProbe, IByteAccount? account = null) =>
         new()
         {
@@ -213,9 +224,11 @@ internal sealed class UdpSettings
             Kept = kept,
         };
 
-    /// <summary>Whether a peer is one of <see cref="Members"/>, whatever it proves.</summary>
-    /// <param name="peer">What it calls itself; null before it did.</param>
-    /// <param name="remote">Where it is.</param>
+    /// <summary>
+    /// Returns true if a peer's address is listed in <see cref="Members"/>, regardless of the secret that the peer uses.
+    /// </summary>
+    /// <param name="peer">The Akka address that the peer advertised, or null before the handshake.</param>
+    /// <param name="remote">The IP endpoint of the peer.</param>
     public bool IsMember(Address? peer, IPEndPoint remote) =>
         Members.Count > 0
         && ((peer is not null && Members.Contains($"{peer.Host}:{peer.Port}")) || Members.Contains(remote.ToString()));
@@ -223,10 +236,10 @@ internal sealed class UdpSettings
     private string CheckedPeer(string text) =>
         HostPort.WhyNone(text, out var host, out var port) is null
             ? $"{host}:{port}"
-            : throw Bad("members", text, "each must be host:port");
+            : throw Bad("members", text, "each entry must have the form host:port");
 
     private string Text(string key) =>
-        _config.GetString(key, null) ?? throw Bad(key, "nothing", "must be set; UdpTransport.DefaultConfig() has the defaults");
+        _config.GetString(key, null) ?? throw Bad(key, "(missing)", "must be set; use UdpTransport.DefaultConfig() as a fallback to get the defaults");
 
     private List<string> Strings(string key) => SettingTypes.Strings(_config, key);
 
@@ -235,7 +248,7 @@ internal sealed class UdpSettings
             .Select(text =>
                 int.TryParse(text, CultureInfo.InvariantCulture, out var value)
                     ? value
-                    : throw Bad(key, text, "must be a list of whole numbers")
+                    : throw Bad(key, text, "must be a list of integers")
             );
 
     private bool OnOff(string key) =>
@@ -251,7 +264,7 @@ internal sealed class UdpSettings
         var text = Text(key);
         if (!long.TryParse(text, NumberStyles.AllowLeadingSign, CultureInfo.InvariantCulture, out var value))
         {
-            throw Bad(key, text, "must be a whole number");
+            throw Bad(key, text, "must be an integer");
         }
         return value >= min && value <= max ? value : throw Bad(key, text, $"must be {min} to {max}");
     }
@@ -279,7 +292,7 @@ internal sealed class UdpSettings
             var bytes => throw Bad(key, $"{bytes}", $"must be 0, or {min} to {max} bytes"),
         };
 
-    // Milliseconds in, microseconds out.
+    // Reads a duration, checks it against limits given in milliseconds, and returns it in microseconds.
     private long TimeUs(string key, long minMs, long maxMs)
     {
         var text = Text(key);

@@ -1,8 +1,9 @@
-// UdpTransport.cs - Akka.Remote's transport over UDP: addresses akka.udp://system@host:port. Nothing in here knows what the
-// messages mean; reliability and order are Session's, datagrams and threads UdpNode's.
+// The Akka.Remote transport for addresses of the form akka.udp://system@host:port. Messages are opaque to the transport. Session
+// provides reliability and ordering, and UdpNode owns the socket and the threads.
 //
-// CONTRACT  Listen and Associate never throw and never hang: they fault, with what to do. During a cut associations stay open
-//           and new messages are dropped, so that nothing is quarantined and the end of the cut is all it takes to go on.
+// Listen and Associate never throw synchronously and never hang. They return a faulted task with an actionable message. During a
+// network partition, associations stay open and new messages are dropped, so that Akka quarantines no peer and communication
+// resumes as soon as the partition heals.
 using System.Net;
 using System.Net.Sockets;
 using System.Reflection;
@@ -17,22 +18,26 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport;
 
-/// <summary>Akka.Remote transport over UDP: in order, nothing lost or repeated while both processes live.</summary>
-/// <remarks>Enable it with <c>akka.remote.enabled-transports = ["akka.remote.firecloud-udp"]</c> and
-/// <see cref="DefaultConfig"/> as a fallback.</remarks>
+/// <summary>
+/// An Akka.Remote transport over UDP that delivers messages in order, without loss or duplication, while the peer is reachable.
+/// </summary>
+/// <remarks>
+/// To enable the transport, set <c>akka.remote.enabled-transports = ["akka.remote.firecloud-udp"]</c> and use
+/// <see cref="DefaultConfig"/> as a fallback configuration.
+/// </remarks>
 public sealed class UdpTransport : Akka.Remote.Transport.Transport
 {
-    /// <summary>The scheme; Akka's addresses begin with akka.udp.</summary>
+    /// <summary>The scheme identifier of the transport. The resulting Akka addresses start with akka.udp.</summary>
     public const string Scheme = "udp";
 
     private readonly UdpSettings _settings;
     private readonly ILoggingAdapter _log;
     private volatile UdpNode? _node;
 
-    /// <summary>Called by Akka.</summary>
+    /// <summary>Initializes the transport. Akka calls this constructor.</summary>
     /// <param name="system">The actor system.</param>
-    /// <param name="config">The transport's section.</param>
-    /// <exception cref="ConfigurationException">A value is missing or out of range.</exception>
+    /// <param name="config">The transport's configuration section.</param>
+    /// <exception cref="ConfigurationException">A setting is missing or out of range.</exception>
     public UdpTransport(ActorSystem system, Config config)
     {
         ArgumentNullException.ThrowIfNull(system);
@@ -46,40 +51,43 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         if (address.Length > Hello.MaxAddress || !Ascii.IsValid(address))
         {
             throw new ConfigurationException(
-                $"The address {address} must be ASCII and at most {Hello.MaxAddress} long; "
-                    + "shorten hostname or the system's name."
+                $"The address {address} must consist of at most {Hello.MaxAddress} ASCII characters. "
+                    + "Change the hostname setting or the name of the actor system."
             );
         }
         _log = Logging.GetLogger(system, typeof(UdpTransport));
     }
 
-    /// <summary>Every key with its default, unit and reason: the path akka.remote.firecloud-udp.</summary>
+    /// <summary>Returns the default configuration, which defines all settings under akka.remote.firecloud-udp.</summary>
     public static Config DefaultConfig() =>
         ConfigurationFactory.FromResource("Firecloud.Transport.udp-transport.conf", typeof(UdpTransport).Assembly);
 
-    /// <summary>Sends a command (SetTextHandler, GetStatistics, SetLinkFault, Crash) to the transports of a system.</summary>
-    /// <param name="system">A system with remoting.</param>
-    /// <param name="command">The command.</param>
-    /// <returns>Whether a transport took it; false too where the system has ended.</returns>
+    /// <summary>
+    /// Sends a management command, such as SetTextHandler or GetStatistics, to the transports of an actor system.
+    /// </summary>
+    /// <param name="system">An actor system that has remoting enabled.</param>
+    /// <param name="command">The management command to send.</param>
+    /// <returns>True if a transport handled the command, and false if none did or the actor system has terminated.</returns>
     public static async Task<bool> Manage(ActorSystem system, object command)
     {
         ArgumentNullException.ThrowIfNull(system);
         try
         {
             var taken = ((IRemoteActorRefProvider)((ExtendedActorSystem)system).Provider).Transport.ManagementCommand(command);
-            // Of a system that ends meanwhile Akka would wait 30 s for the answer.
+            // Also wait for termination, because Akka would wait 30 s for a response if the actor system terminates in the
+            // meantime.
             await Task.WhenAny(taken, system.WhenTerminated).ConfigureAwait(false);
             return taken.IsCompleted && await taken.ConfigureAwait(false);
         }
         catch (RemoteTransportException)
         {
-            return false; // remoting does not run any more
+            return false; // Remoting has already shut down.
         }
     }
 
-    /// <summary>A snapshot of the transport's counters.</summary>
-    /// <param name="system">A system with this transport.</param>
-    /// <returns>Null when the transport does not run (any more).</returns>
+    /// <summary>Returns a snapshot of the transport's statistics.</summary>
+    /// <param name="system">An actor system that uses this transport.</param>
+    /// <returns>The statistics, or null if the transport is not running.</returns>
     public static async Task<TransportStatistics?> StatisticsOf(ActorSystem system)
     {
         TransportStatistics? statistics = null;
@@ -87,11 +95,15 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         return statistics;
     }
 
-    /// <summary>Who a peer is, as it proved it. Any thread; costs a look-up.</summary>
-    /// <param name="system">A system with this transport.</param>
-    /// <param name="address">The peer's, for example <c>Sender.Path.Address</c>: where foreign-senders is off nobody can write as
-    /// sender of a message any address but the one it has a session with.</param>
-    /// <returns>Null for one that has no session (any more).</returns>
+    /// <summary>
+    /// Returns the authenticated identity of a peer. This method is thread-safe and performs only a dictionary lookup.
+    /// </summary>
+    /// <param name="system">An actor system that uses this transport.</param>
+    /// <param name="address">
+    /// The address of the peer, for example <c>Sender.Path.Address</c>. If foreign-senders is off, a peer cannot forge the sender
+    /// address of a message.
+    /// </param>
+    /// <returns>The identity, or null if there is no session with the peer.</returns>
     public static PeerIdentity? PeerOf(ActorSystem system, Address address)
     {
         ArgumentNullException.ThrowIfNull(system);
@@ -117,16 +129,16 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         catch (SocketException e) when (e.SocketErrorCode == SocketError.AddressAlreadyInUse)
         {
             throw new RemoteTransportException(
-                $"UDP {where} is in use. Stop the process that has it (ss -lunp), or choose "
-                    + "another port (akka.remote.firecloud-udp.port; of a Firecloud node: firecloud.members).",
+                $"UDP address {where} is already in use. Stop the process that uses it (see ss -lunp), or configure "
+                    + "another port in akka.remote.firecloud-udp.port (for a Firecloud node, in firecloud.members).",
                 e
             );
         }
         catch (SocketException e)
         {
             throw new RemoteTransportException(
-                $"UDP {where} can't be bound ({e.SocketErrorCode}). Choose an IPv4 address "
-                    + "or name of this machine (akka.remote.firecloud-udp.hostname; of a Firecloud node: firecloud.members).",
+                $"Cannot bind UDP address {where} ({e.SocketErrorCode}). Configure an IPv4 address "
+                    + "or host name of this machine in akka.remote.firecloud-udp.hostname (for a Firecloud node, in firecloud.members).",
                 e
             );
         }
@@ -148,13 +160,13 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     public override async Task<AssociationHandle> Associate(Address remoteAddress)
     {
         ArgumentNullException.ThrowIfNull(remoteAddress);
-        // Off the caller's thread at once: an actor's constructor runs this, and a resolver may block.
+        // Yield immediately, because Akka calls this method from an actor's constructor and DNS resolution may block.
         await Task.CompletedTask.ConfigureAwait(ConfigureAwaitOptions.ForceYielding);
         if (_node is not { IsStopped: false } node)
-            throw NoAssociation(remoteAddress, "this transport is shut down");
+            throw NoAssociation(remoteAddress, "the transport has shut down");
         if (remoteAddress.Host is not { Length: > 0 } host || remoteAddress.Port is not (> 0 and <= 65_535))
         {
-            throw NoAssociation(remoteAddress, "it has no host and port");
+            throw NoAssociation(remoteAddress, "the address has no valid host and port");
         }
         var timeout = TimeSpan.FromMicroseconds(_settings.ConnectTimeoutUs);
         IPEndPoint remote;
@@ -164,11 +176,11 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
         }
         catch (Exception e) when (e is SocketException or TimeoutException)
         {
-            // Akka.Remote's log would print a cause with its stack, at every attempt.
-            throw NoAssociation(remoteAddress, $"no IPv4 address of the host {host} can be found ({e.Message})");
+            // Omit the inner exception, because Akka.Remote would log its stack trace on every connection attempt.
+            throw NoAssociation(remoteAddress, $"the host {host} cannot be resolved to an IPv4 address ({e.Message})");
         }
         var link = node.Links.To(remote)
-            ?? throw NoAssociation(remoteAddress, $"there are {_settings.MaxPeers} peers already (max-peers)");
+            ?? throw NoAssociation(remoteAddress, $"the limit of {_settings.MaxPeers} peers is reached (max-peers)");
         return await link.Associate(remoteAddress, MonotonicClock.NowUs).ConfigureAwait(false);
     }
 
@@ -214,7 +226,7 @@ public sealed class UdpTransport : Akka.Remote.Transport.Transport
     }
 
     private static InvalidAssociationException NoAssociation(Address remote, string reason) =>
-        new($"No association with {remote}: {reason}.");
+        new($"Failed to associate with {remote}: {reason}.");
 
     internal static async Task<IPAddress> Resolve(string host)
     {

@@ -1,29 +1,42 @@
-// CongestionWindow.cs - bytes that may be in flight. Slow start and additive growth as in RFC 9002, section 7, but what shrinks
-// it is not one lost packet: it is more than a share of all packets of a round trip. On a local network single packets are lost
-// by chance, and halving for each holds a sender at a few packets per round trip (RFC 9002's NewReno at 5 %: 5; CUBIC's region of
-// short round trips, RFC 9438, section 4.3, is hardly better), while an overflowing buffer loses every packet that is too much.
-// After the loss threshold of BBR (draft-ietf-ccwg-bbr: 2 % of a round trip), set higher: see LossPercent. No pacing, no ECN.
+// The congestion window limits the bytes in flight. Slow start and additive increase follow RFC 9002, section 7. Unlike in the
+// RFC, the window shrinks only when the loss rate of a round trip exceeds a threshold.
+//
+// A local network loses single packets at random. Halving the window for each loss would limit a sender to a few packets per
+// round trip: NewReno (RFC 9002) allows 5 at 5 % loss, and CUBIC is hardly better at short round-trip times (RFC 9438, section
+// 4.3). In contrast, an overflowing buffer drops every excess packet.
+//
+// The threshold is modeled on BBR (draft-ietf-ccwg-bbr, 2 % per round trip) but is higher; see LossPercent. Pacing and ECN are
+// not implemented.
 namespace Firecloud.Transport.Congestion;
 
-/// <param name="initialBytes">First window, bytes.</param>
-/// <param name="maxBytes">Bound, bytes: what the receiver's kernel buffer can take.</param>
+/// <param name="initialBytes">The initial congestion window in bytes.</param>
+/// <param name="maxBytes">The maximum congestion window in bytes, which is the capacity of the receiver's socket buffer.</param>
 internal sealed class CongestionWindow(long initialBytes, long maxBytes)
 {
-    /// <summary>The least window, bytes: the ten packets of 1,500 that RFC 9002 begins with. Hundreds of clients that overload
-    /// one receiver are held down to it, and so many of it fit into its buffer.</summary>
+    /// <summary>
+    /// The minimum congestion window in bytes, about the ten 1,500-byte packets of the initial window in RFC 9002. The value is
+    /// small so that the windows of hundreds of clients fit into the socket buffer of an overloaded receiver.
+    /// </summary>
     public const long LeastBytes = 16 * 1024;
 
-    /// <summary>Packets lost out of a hundred above which the network counts as overloaded. 10 % by chance stays below it most of
-    /// the time; of an overload it lets through at most so much in vain.</summary>
+    /// <summary>
+    /// The loss rate, in percent, above which the network is considered congested. Random loss of 10 % usually stays below this
+    /// threshold. Under congestion, at most this share of the packets is wasted.
+    /// </summary>
     public const int LossPercent = 15;
 
-    /// <summary>Packets that make a sample: with fewer, chance would decide.</summary>
+    /// <summary>
+    /// The minimum number of packets from which a loss rate is calculated. Smaller samples are dominated by random loss.
+    /// </summary>
     public const int Sample = 48;
 
-    /// <summary>Losses that need no full sample: a small window that loses so many is overloaded.</summary>
+    /// <summary>
+    /// The number of lost packets that triggers a loss rate check even if the sample is incomplete, so that a small window also
+    /// detects congestion.
+    /// </summary>
     public const int ManyLost = 10;
 
-    /// <summary>Growth per round trip beyond slow start: this part of the bound.</summary>
+    /// <summary>In congestion avoidance, the window grows per round trip by the maximum window divided by this value.</summary>
     private const int GrowthPart = 256;
 
     private long _slowStartUntilBytes = long.MaxValue;
@@ -33,16 +46,18 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
     private int _acked;
     private int _lost;
 
-    /// <summary>The window, bytes.</summary>
+    /// <summary>Gets the current congestion window in bytes.</summary>
     public long Bytes { get; private set; } = Math.Clamp(initialBytes, LeastBytes, Math.Max(LeastBytes, maxBytes));
 
     private long MostBytes { get; } = Math.Max(LeastBytes, maxBytes);
 
-    /// <summary>A packet was acknowledged. Losses that the same frame showed must have been told before.</summary>
-    /// <param name="bytes">Its size.</param>
-    /// <param name="sentAtUs">When it was sent, microseconds.</param>
-    /// <param name="bytesInFlight">Bytes in flight before the acknowledgement.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>
+    /// Records an acknowledged packet. The caller must first report the losses detected from the same ACK frame.
+    /// </summary>
+    /// <param name="bytes">The size of the packet in bytes.</param>
+    /// <param name="sentAtUs">The time at which the packet was sent, in microseconds.</param>
+    /// <param name="bytesInFlight">The number of bytes in flight before the acknowledgement.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnAcked(int bytes, long sentAtUs, long bytesInFlight, long nowUs)
     {
         if (sentAtUs > _shrunkAtUs)
@@ -53,7 +68,7 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
             EndRound(nowUs);
         }
         if (sentAtUs <= _shrunkAtUs || bytesInFlight < Bytes / 2)
-            return; // shrunk just now, or limited by the application
+            return; // Do not grow the window during the recovery period or while the sender is application-limited.
         if (Bytes < _slowStartUntilBytes)
         {
             Bytes = Math.Min(MostBytes, Bytes + bytes);
@@ -64,17 +79,17 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
         _credit %= Bytes;
     }
 
-    /// <summary>A packet was lost. Only one sent after the window last shrank counts.</summary>
+    /// <summary>Records a lost packet. Packets sent before the last window reduction are ignored.</summary>
     public void OnLost(long sentAtUs)
     {
         if (sentAtUs > _shrunkAtUs)
             _lost++;
     }
 
-    /// <summary>Packets that were told as lost had arrived.</summary>
+    /// <summary>Corrects the loss count for packets that were declared lost but were acknowledged later.</summary>
     public void OnSpurious(int packets) => _lost = Math.Max(0, _lost - packets);
 
-    /// <summary>Nothing came through for long (RFC 9002, section 7.6.2): start again with the least window.</summary>
+    /// <summary>Resets the window to its minimum after persistent congestion (RFC 9002, section 7.6.2).</summary>
     public void OnPersistentCongestion()
     {
         Bytes = LeastBytes;
@@ -88,7 +103,7 @@ internal sealed class CongestionWindow(long initialBytes, long maxBytes)
             return;
         if (100 * _lost > LossPercent * all)
         {
-            // By what was lost, within CUBIC's and NewReno's factors.
+            // Reduce the window in proportion to the loss rate, by a factor between 0.5 (NewReno) and 0.7 (CUBIC).
             Bytes = Math.Max(LeastBytes, Bytes * Math.Clamp(100 - (100 * _lost / all), 50, 70) / 100);
             (_slowStartUntilBytes, _shrunkAtUs, _credit) = (Bytes, nowUs, 0);
         }

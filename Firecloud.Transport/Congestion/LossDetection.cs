@@ -1,23 +1,28 @@
-// LossDetection.cs - packets in flight, what acknowledgements say about them, when to probe (RFC 9002, section 6).
-// Pure: times in microseconds are passed in; acknowledged and lost packets come out in two lists of the caller.
+// Tracks packets in flight, processes acknowledgements, detects losses and schedules probes (RFC 9002, section 6).
+//
+// This code does no I/O and reads no clock. The caller passes in the time in microseconds and supplies the lists that receive
+// acknowledged and lost packets.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Congestion;
 
-/// <summary>What a packet carried and must be repeated if it is lost. A struct: a packet holds a list of them.</summary>
+/// <summary>
+/// Describes a sent frame so that the frame can be retransmitted if its packet is lost. This is a struct because every packet
+/// holds a list of these records.
+/// </summary>
 internal readonly record struct FrameRecord(FrameType Type, long Id, Association? Association, long Offset, int Length);
 
-/// <summary>How a datagram is to go, where there is more than one path.</summary>
+/// <summary>Selects the paths over which a datagram is sent when several paths to the peer exist.</summary>
 internal enum SentWay
 {
-    Route, // as the routes say
-    Second, // over the second path: only what went there is acknowledged
-    Both, // over both: something seems lost
-    All, // over whatever path there might be: that was not enough
+    Route, // Use the path that the routing table selects.
+    Second, // Use the secondary path. The datagram only acknowledges packets that were sent over the secondary path.
+    Both, // Use the primary and the secondary path, because packet loss is suspected.
+    All, // Use every possible path, because the primary and the secondary path both failed.
 }
 
-/// <summary>One ack-eliciting packet in flight. Pooled by its session.</summary>
+/// <summary>An ack-eliciting packet in flight. Each session pools its instances.</summary>
 internal sealed class SentPacket
 {
     public long Number { get; set; }
@@ -25,28 +30,38 @@ internal sealed class SentPacket
     public int Bytes { get; set; }
     public List<FrameRecord> Frames { get; } = [];
 
-    /// <summary>It only asks whether the path carries its size.</summary>
+    /// <summary>
+    /// Gets or sets whether the packet is a path MTU probe, which only tests whether the path supports its size.
+    /// </summary>
     public bool IsMtuProbe { get; set; }
 
-    /// <summary>Its frames were queued again by a probe, so a later loss must not queue them a second time.</summary>
+    /// <summary>
+    /// Gets or sets whether a probe timeout has already queued the frames for retransmission, so that a later loss does not queue
+    /// them again.
+    /// </summary>
     public bool Requeued { get; set; }
 
-    /// <summary>How it went.</summary>
+    /// <summary>Gets or sets the paths over which the packet was sent.</summary>
     public SentWay Way { get; set; }
 
-    /// <summary>Acknowledged or lost; it only waits to leave the list.</summary>
+    /// <summary>
+    /// Gets or sets whether the packet was acknowledged or declared lost and can be removed from the list of sent packets.
+    /// </summary>
     public bool Done { get; set; }
 }
 
 internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long initialProbeUs, long minProbeUs, long maxProbeUs)
 {
     private readonly Reordering _reordering = new();
-    private readonly List<SentPacket> _sent = []; // ascending numbers; the first _head are gone
+    // Sorted by packet number. The entries before index _head are no longer in use.
+    private readonly List<SentPacket> _sent = [];
     private int _head;
     private long _waitingSinceUs;
 
-    /// <summary>Packets to use again. Whoever got one in a list of acknowledged or lost packets must be done with it before the
-    /// next packet is built.</summary>
+    /// <summary>
+    /// Gets the pool of reusable packets. The caller must finish processing acknowledged and lost packets before it builds the
+    /// next packet, because they may already be in this pool.
+    /// </summary>
     public Stack<SentPacket> Spare { get; } = new();
 
     public long LargestAcked { get; private set; } = -1;
@@ -55,15 +70,20 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
 
     public int PacketsInFlight { get; private set; }
 
-    /// <summary>Probes since the last acknowledgement.</summary>
+    /// <summary>Gets the number of probe timeouts since the last acknowledgement.</summary>
     public int ProbeCount { get; private set; }
 
-    /// <summary>When a packet will be lost by time, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time, in microseconds, at which the time threshold declares the next packet lost, or long.MaxValue if there is no
+    /// such packet.
+    /// </summary>
     public long LossAtUs { get; private set; } = long.MaxValue;
 
-    /// <summary>Time to a probe, doubled with each one, microseconds. Unlike in RFC 9002, section 6.2.1, it does not run from the
-    /// last packet sent but from the last progress, or from the first packet after it: else a steady stream of small messages,
-    /// none of which arrives, would put the probe off for ever.</summary>
+    /// <summary>
+    /// Gets the probe timeout (PTO) in microseconds, which doubles with each probe. Unlike in RFC 9002, section 6.2.1, the timer
+    /// starts at the last acknowledgement or at the first packet sent after it, not at the last packet sent. Otherwise, a steady
+    /// stream of small messages that are all lost would postpone the probe forever.
+    /// </summary>
     public long ProbeTimeoutUs
     {
         get
@@ -75,7 +95,9 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         }
     }
 
-    /// <summary>When the timer must fire, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time at which the loss detection timer must fire, in microseconds, or long.MaxValue if no packet is in flight.
+    /// </summary>
     public long DeadlineUs => PacketsInFlight == 0 ? long.MaxValue : Math.Min(LossAtUs, _waitingSinceUs + ProbeTimeoutUs);
 
     public void OnSent(SentPacket packet)
@@ -88,12 +110,14 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         PacketsInFlight++;
     }
 
-    /// <summary>Takes an ACK frame.</summary>
-    /// <param name="ack">The frame; its numbers must have been sent.</param>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <param name="acked">Newly acknowledged packets are added.</param>
-    /// <param name="lost">Packets found lost are added.</param>
-    /// <returns>How many packets that were found lost before had arrived after all.</returns>
+    /// <summary>Processes an ACK frame.</summary>
+    /// <param name="ack">The ACK frame, which must only contain packet numbers that were sent.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="acked">The list that receives the newly acknowledged packets.</param>
+    /// <param name="lost">The list that receives the packets declared lost.</param>
+    /// <returns>
+    /// The number of spurious losses: packets that were declared lost earlier and that this frame acknowledges.
+    /// </returns>
     public int OnAck(AckFrame ack, long nowUs, List<SentPacket> acked, List<SentPacket> lost)
     {
         var before = acked.Count;
@@ -114,7 +138,7 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         return spurious;
     }
 
-    /// <summary>Finds packets that are lost by now, by number or by time (RFC 9002, section 6.1).</summary>
+    /// <summary>Declares packets lost that exceed the packet threshold or the time threshold (RFC 9002, section 6.1).</summary>
     public void DetectLost(long nowUs, List<SentPacket> lost)
     {
         LossAtUs = long.MaxValue;
@@ -135,15 +159,15 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         Trim();
     }
 
-    /// <summary>The probe time-out fired: the oldest packets in flight, whose frames are to be sent again.</summary>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <param name="oldest">Up to <paramref name="count"/> packets are added; they stay in flight.</param>
-    /// <param name="count">How many.</param>
+    /// <summary>Handles a probe timeout by selecting the oldest packets in flight, whose frames the caller retransmits.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="oldest">The list that receives up to <paramref name="count"/> packets. The packets remain in flight.</param>
+    /// <param name="count">The maximum number of packets to select.</param>
     public void OnProbe(long nowUs, List<SentPacket> oldest, int count)
     {
         (ProbeCount, _waitingSinceUs) = (ProbeCount + 1, nowUs);
-        // Probes before this one hold what is oldest, though their own numbers are not: what comes later in a stream is of no use
-        // without it.
+        // Select earlier probe packets first. They have higher packet numbers but carry the oldest stream data, without which the
+        // receiver cannot deliver later data.
         for (var i = _head; i < _sent.Count && oldest.Count < count; i++)
         {
             if (_sent[i] is { Done: false, Requeued: false, Way: SentWay.Both or SentWay.All })
@@ -156,8 +180,10 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         }
     }
 
-    /// <summary>Gives up the oldest packets until at most <paramref name="keep"/> are in flight: that bounds the memory of a
-    /// dead link.</summary>
+    /// <summary>
+    /// Declares the oldest packets lost until at most <paramref name="keep"/> remain in flight, which bounds the memory used by a
+    /// dead link.
+    /// </summary>
     public void GiveUp(int keep, List<SentPacket> lost)
     {
         for (var i = _head; i < _sent.Count && PacketsInFlight > keep; i++)
@@ -173,7 +199,8 @@ internal sealed class LossDetection(RttEstimator rtt, long maxAckDelayUs, long i
         (ProbeCount, _waitingSinceUs) = (0, nowUs);
         for (var i = first; i < acked.Count; i++)
         {
-            // Only the largest acknowledged packet gives a sample, and only when it is new (RFC 9002, section 5.1).
+            // An RTT sample is taken only from the largest acknowledged packet, and only if that packet is newly acknowledged
+            // (RFC 9002, section 5.1).
             if (acked[i].Number == ack.Largest)
                 rtt.OnSample(nowUs - acked[i].SentAtUs, ack.DelayUs, maxAckDelayUs);
         }

@@ -1,20 +1,20 @@
 namespace Firecloud.Transport.Congestion;
 
-/// <summary>Share of packets lost lately: an exponentially weighted mean over some 128 packets. Pure.</summary>
+/// <summary>Estimates the recent packet loss rate as an exponentially weighted moving average over about 128 packets.</summary>
 internal sealed class LossRate
 {
     private const int Window = 128;
     private const int One = 1 << 20;
 
-    private int _rate; // in parts of One
+    private int _rate; // A fixed-point fraction in which Scale represents 100 %.
 
-    /// <summary>Percent, 0 to 100.</summary>
+    /// <summary>Gets the loss rate in percent, from 0 to 100.</summary>
     public double Percent => 100.0 * _rate / One;
 
     public void OnAcked() => _rate -= _rate / Window;
 
     public void OnLost() => _rate += (One - _rate) / Window;
 
-    /// <summary>Packets that were told as lost had arrived.</summary>
+    /// <summary>Corrects the loss rate for packets that were declared lost but were acknowledged later.</summary>
     public void OnSpurious(int packets) => _rate = Math.Max(0, _rate - (packets * (One / Window)));
 }

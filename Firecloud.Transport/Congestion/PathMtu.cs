@@ -1,56 +1,70 @@
-// PathMtu.cs - how large a datagram may be: path MTU discovery by probes, without ICMP (RFC 8899; with QUIC: RFC 9000, 14.3).
-// A probe is a PING padded to the size in question; it was carried when it is acknowledged. Pure: time is passed in.
+// Path MTU discovery with probe packets and without ICMP (RFC 8899, and RFC 9000, section 14.3). A probe is a PING frame padded
+// to the size under test, and its acknowledgement confirms that size. The caller passes in the time.
 //
-// SEARCH   the size that worked before a change, then common sizes from the largest down, then halving what is left between the
-//          largest that works and the smallest that does not. A size does not work when MaxProbes probes of it were lost.
-//          FALLBACK to Base when large datagrams vanish while small ones pass (a black hole), and when the path changed.
-// WATCH    the loss of a probe says nothing about congestion: the session must not report it to the window.
+// The search first tries the size that worked before the last path change, then common sizes in descending order, and finally a
+// binary search between the largest confirmed size and the smallest failed size. A size fails after MaxProbes lost probes.
+//
+// The size falls back to BaseSize when the path changes or a black hole is detected, which means that large datagrams are lost
+// while small datagrams arrive.
+//
+// A lost probe does not indicate congestion, so the session must not report it to the congestion window.
 namespace Firecloud.Transport.Congestion;
 
-/// <param name="max">Largest size worth a try, bytes of UDP payload; at most <see cref="Base"/> means no search.</param>
+/// <param name="max">
+/// The largest UDP payload size to probe, in bytes. A value of <see cref="Base"/> or less disables the search.
+/// </param>
 internal sealed class PathMtu(int max)
 {
-    /// <summary>Bytes of UDP payload that every path carries (RFC 8899, section 5.1.2, and RFC 9000, section 14).</summary>
+    /// <summary>
+    /// The UDP payload size, in bytes, that every path is assumed to support (RFC 8899, section 5.1.2, and RFC 9000, section 14).
+    /// </summary>
     public const int Base = 1_200;
 
-    /// <summary>Lost probes of one size after which it does not work (RFC 8899, section 5.1.2).</summary>
+    /// <summary>The number of lost probes after which a size is considered unsupported (RFC 8899, section 5.1.2).</summary>
     public const int MaxProbes = 3;
 
-    /// <summary>Large datagrams lost in a row, with small ones acknowledged meanwhile, that make a black hole. At 10 % random
-    /// loss once in 10,000 datagrams, and then it costs one round trip.</summary>
+    /// <summary>
+    /// The number of consecutive large datagrams that must be lost, while smaller datagrams are acknowledged, to detect a black
+    /// hole. At 10 % random loss, a false positive occurs once in 10,000 datagrams and costs one round trip.
+    /// </summary>
     public const int BlackHoleLosses = 4;
 
-    /// <summary>Time until sizes that did not work are tried again, microseconds: the path may have changed unnoticed
-    /// (PMTU_RAISE_TIMER of RFC 8899, section 5.1.1).</summary>
+    /// <summary>
+    /// The delay, in microseconds, before failed sizes are probed again, because the path may have changed (PMTU_RAISE_TIMER in
+    /// RFC 8899, section 5.1.1).
+    /// </summary>
     public const long RaiseAfterUs = 600_000_000;
 
-    /// <summary>The search ends when the size is known to this many bytes.</summary>
+    /// <summary>The search ends when the confirmed size and the failed size differ by at most this many bytes.</summary>
     private const int Precision = 16;
 
-    // UDP payloads of common links: the protocol's largest, loopback by halves, jumbo frames of Ethernet under IPv4 and IPv6,
-    // Ethernet under IPv4, under IPv6, and behind a tunnel.
+    // UDP payload sizes of common links: the UDP maximum, about a half and a quarter of it for loopback, Ethernet jumbo frames
+    // with IPv4 and IPv6, standard Ethernet with IPv4 and IPv6, and Ethernet with a tunnel.
     private static readonly int[] Common = [65_507, 32_768, 16_384, 8_972, 8_952, 1_472, 1_452, 1_372];
 
     private readonly int _max = Math.Max(max, Base);
-    private int _tooLarge = Math.Max(max, Base) + 1; // does not work, as far as known
-    private int _first = Math.Max(max, Base); // tried before everything else, when it is between
-    private int _probing; // size of the probe on its way; 0 without
+    private int _tooLarge = Math.Max(max, Base) + 1; // The smallest size that is assumed to fail.
+    private int _first = Math.Max(max, Base); // This size is probed first if it lies within the search range.
+    private int _probing; // The size of the probe in flight, or 0 if there is none.
     private int _probesLost;
-    private int _vanished; // large datagrams lost in a row
-    private int _leastVanished = int.MaxValue; // the smallest of them, bytes
+    private int _vanished; // The number of consecutive lost datagrams that were larger than the base size.
+    // The size of the smallest of the consecutively lost datagrams, in bytes.
+    private int _leastVanished = int.MaxValue;
     private bool _smallerAcked;
     private long _raiseAtUs = long.MaxValue;
 
-    /// <summary>Size of datagrams now, bytes of UDP payload; it works as far as known.</summary>
+    /// <summary>Gets the current maximum UDP payload size in bytes, which is the largest size known to work.</summary>
     public int Size { get; private set; } = Base;
 
-    /// <summary>Black holes found.</summary>
+    /// <summary>Gets the number of path MTU black holes detected.</summary>
     public long BlackHoles { get; private set; }
 
-    /// <summary>When <see cref="OnTimer"/> must run, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time at which <see cref="OnTimer"/> must be called, in microseconds, or long.MaxValue if no timer is needed.
+    /// </summary>
     public long DeadlineUs => _raiseAtUs;
 
-    /// <summary>Size of the probe that should go out now, bytes; 0 for none.</summary>
+    /// <summary>Gets the size of the probe to send now, in bytes, or 0 if no probe is due.</summary>
     public int ProbeSize => _probing > 0 ? 0 : Candidate;
 
     private int Candidate
@@ -72,27 +86,27 @@ internal sealed class PathMtu(int max)
 
     public void OnProbeSent(int size) => _probing = size;
 
-    /// <summary>A datagram was acknowledged.</summary>
-    /// <param name="size">Its length, bytes.</param>
-    /// <param name="isProbe">Whether it was a probe.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Records an acknowledged datagram.</summary>
+    /// <param name="size">The size of the datagram in bytes.</param>
+    /// <param name="isProbe">True if the datagram was a path MTU probe.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnAcked(int size, bool isProbe, long nowUs)
     {
         if (size >= _leastVanished)
             (_vanished, _leastVanished, _smallerAcked) = (0, int.MaxValue, false);
         else
             _smallerAcked = true;
-        // The acknowledgement of a probe from before a fallback is old news.
+        // Ignore the acknowledgement of a probe that was sent before the last fallback to the base size.
         if (!isProbe || size != _probing)
             return;
         (_probing, _probesLost, Size) = (0, 0, size);
         EndSearch(nowUs);
     }
 
-    /// <summary>A datagram was lost.</summary>
-    /// <param name="size">Its length, bytes.</param>
-    /// <param name="isProbe">Whether it was a probe.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Records a lost datagram.</summary>
+    /// <param name="size">The size of the datagram in bytes.</param>
+    /// <param name="isProbe">True if the datagram was a path MTU probe.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnLost(int size, bool isProbe, long nowUs)
     {
         if (isProbe)
@@ -113,9 +127,11 @@ internal sealed class PathMtu(int max)
         }
     }
 
-    /// <summary>Falls back if large datagrams vanish. To be called when all that an ACK frame said, losses first, was
-    /// told.</summary>
-    /// <returns>Whether it fell back.</returns>
+    /// <summary>
+    /// Falls back to the base size if a black hole is detected. Call this method after reporting first the losses and then the
+    /// acknowledgements of an ACK frame.
+    /// </summary>
+    /// <returns>True if the size was reset to the base size.</returns>
     public bool FellIntoBlackHole()
     {
         if (_vanished < BlackHoleLosses || !_smallerAcked || Size == Base)
@@ -125,8 +141,10 @@ internal sealed class PathMtu(int max)
         return true;
     }
 
-    /// <summary>Datagrams take another way from now on, or took one unseen: small ones until a probe shows what it carries. The
-    /// size that worked so far is tried first, so that the same way again costs one round trip.</summary>
+    /// <summary>
+    /// Resets the size to the base size after a known or suspected path change. The previous size is probed first, so that
+    /// recovery takes only one round trip if the path MTU is unchanged.
+    /// </summary>
     public void OnPathChanged()
     {
         if (Size > Base)
@@ -135,7 +153,7 @@ internal sealed class PathMtu(int max)
         (_vanished, _leastVanished, _smallerAcked) = (0, int.MaxValue, false);
     }
 
-    /// <summary>Begins the search anew if it is time.</summary>
+    /// <summary>Restarts the search for a larger size if the raise timer has expired.</summary>
     public void OnTimer(long nowUs)
     {
         if (nowUs < _raiseAtUs)

@@ -1,12 +1,12 @@
-// PathState.cs - what a session has learnt of the way to its peer. Pure; under the lock of the session's owner.
+// This class is not thread-safe. The lock of the link that owns the session protects it.
 namespace Firecloud.Transport.Congestion;
 
-/// <summary>How long the way is, how much it carries at once and in one datagram, and how much of it gets lost.</summary>
-/// <param name="window">Bytes that may be in flight.</param>
-/// <param name="mtu">The size of datagrams.</param>
+/// <summary>Holds the measurements of the path to a peer: round-trip time, congestion window, path MTU and loss rate.</summary>
+/// <param name="window">The congestion window of the path.</param>
+/// <param name="mtu">The path MTU discovery state.</param>
 internal sealed class PathState(CongestionWindow window, PathMtu mtu)
 {
-    /// <summary>Percent of packets lost from which on chance is worth a remedy.</summary>
+    /// <summary>The loss rate, in percent, from which random loss is worth mitigating.</summary>
     private const double ChancePercent = 1;
 
     private readonly LossRate _losses = new();
@@ -17,16 +17,18 @@ internal sealed class PathState(CongestionWindow window, PathMtu mtu)
 
     public PathMtu Mtu { get; } = mtu;
 
-    /// <summary>Whether packets get lost by chance, while round trips are short: where a buffer overflows they are
-    /// long.</summary>
+    /// <summary>
+    /// Gets whether the path loses packets at random rather than through congestion. The loss is considered random if the RTT
+    /// stays low, because an overflowing buffer increases the RTT.
+    /// </summary>
     public bool LosesByChance =>
         _losses.Percent is >= ChancePercent and <= CongestionWindow.LossPercent
         && Rtt.SmoothedUs <= (2 * Rtt.MinUs) + RttEstimator.GranularityUs;
 
-    /// <summary>A packet was acknowledged.</summary>
-    /// <param name="packet">Which one.</param>
-    /// <param name="bytesInFlight">Before the acknowledgement.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Records an acknowledged packet.</summary>
+    /// <param name="packet">The acknowledged packet.</param>
+    /// <param name="bytesInFlight">The number of bytes in flight before the acknowledgement.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnAcked(SentPacket packet, long bytesInFlight, long nowUs)
     {
         Window.OnAcked(packet.Bytes, packet.SentAtUs, bytesInFlight, nowUs);
@@ -34,7 +36,9 @@ internal sealed class PathState(CongestionWindow window, PathMtu mtu)
         Mtu.OnAcked(packet.Bytes, packet.IsMtuProbe, nowUs);
     }
 
-    /// <summary>A packet was lost. That of a probe of the size is no sign of congestion (RFC 8899, section 3, item 7).</summary>
+    /// <summary>
+    /// Records a lost packet. A lost path MTU probe is not treated as a congestion signal (RFC 8899, section 3, item 7).
+    /// </summary>
     public void OnLost(SentPacket packet, long nowUs)
     {
         Mtu.OnLost(packet.Bytes, packet.IsMtuProbe, nowUs);
@@ -44,7 +48,7 @@ internal sealed class PathState(CongestionWindow window, PathMtu mtu)
         Window.OnLost(packet.SentAtUs);
     }
 
-    /// <summary>Packets that were told as lost had arrived.</summary>
+    /// <summary>Corrects the loss statistics for packets that were declared lost but were acknowledged later.</summary>
     public void OnSpurious(int packets)
     {
         Window.OnSpurious(packets);

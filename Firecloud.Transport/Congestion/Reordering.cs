@@ -1,39 +1,53 @@
-// Reordering.cs - how long a missing packet may merely be late. Starts with the thresholds of RFC 9002, section 6.1; whenever a
-// packet that was called lost turns out to have arrived, they grow (sections 6.1.1 and 6.1.2 allow it; as RACK does, RFC 8985,
-// section 6.2, step 4), and go back when that has not happened for a while. Pure.
+// Adapts the loss detection thresholds to packet reordering. The thresholds start at the values of RFC 9002, section 6.1, and
+// grow whenever a packet that was declared lost is acknowledged later. Sections 6.1.1 and 6.1.2 permit this, and RACK does the
+// same (RFC 8985, section 6.2, step 4). The thresholds are reset after a period without spurious losses.
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Congestion;
 
 internal sealed class Reordering
 {
-    /// <summary>kPacketThreshold.</summary>
+    /// <summary>The initial packet reordering threshold (kPacketThreshold in RFC 9002).</summary>
     public const int LeastPackets = 3;
 
-    /// <summary>The most it grows to. When packets are later than that, only the time decides, as with RACK.</summary>
+    /// <summary>
+    /// The maximum packet reordering threshold. If packets are reordered further, only the time threshold is used, as in RACK.
+    /// </summary>
     public const int MostPackets = 64;
 
-    /// <summary>kTimeThreshold in eighths of a round trip, and the most it grows to: two round trips.</summary>
+    /// <summary>
+    /// The initial time threshold (kTimeThreshold in RFC 9002), in eighths of the RTT. The threshold can grow to two RTTs.
+    /// </summary>
     public const int LeastEighths = 9;
     public const int MostEighths = 16;
 
-    /// <summary>Acknowledged packets without an error after which the thresholds are the least again.</summary>
+    /// <summary>
+    /// The number of packets acknowledged without a spurious loss after which the thresholds return to their initial values.
+    /// </summary>
     public const int ForgetAfter = 4_096;
 
-    /// <summary>Lost packets remembered. An error among older ones is not noticed, which only costs speed.</summary>
+    /// <summary>
+    /// The number of recently lost packets that are tracked. A spurious loss of an older packet is not detected, which only
+    /// affects performance.
+    /// </summary>
     private const int Remembered = 32;
 
-    private readonly long[] _lost = new long[Remembered]; // packet numbers; -1 for none
+    // A ring buffer of lost packet numbers, in which -1 marks an empty entry.
+    private readonly long[] _lost = new long[Remembered];
     private int _next;
     private int _count;
     private int _ackedSinceError;
 
     public Reordering() => _lost.AsSpan().Fill(-1);
 
-    /// <summary>Packets acknowledged above one before it counts as lost.</summary>
+    /// <summary>
+    /// Gets the packet threshold. A packet is declared lost when a packet at least this many numbers higher is acknowledged.
+    /// </summary>
     public int Packets { get; private set; } = LeastPackets;
 
-    /// <summary>Eighths of a round trip after which it counts as lost, once a later one was acknowledged.</summary>
+    /// <summary>
+    /// Gets the time threshold in eighths of the RTT. An older packet is declared lost once a later packet is acknowledged.
+    /// </summary>
     public int Eighths { get; private set; } = LeastEighths;
 
     public void OnLost(long number)
@@ -44,10 +58,10 @@ internal sealed class Reordering
         _next = (_next + 1) % Remembered;
     }
 
-    /// <summary>Takes an ACK frame.</summary>
-    /// <param name="ack">The frame.</param>
-    /// <param name="acked">Packets that it newly acknowledged, not counting those called lost.</param>
-    /// <returns>How many packets were called lost in error.</returns>
+    /// <summary>Detects spurious losses in an ACK frame and adjusts the thresholds.</summary>
+    /// <param name="ack">The received ACK frame.</param>
+    /// <param name="acked">The number of newly acknowledged packets, excluding packets that were declared lost.</param>
+    /// <returns>The number of packets that were declared lost but that the frame acknowledges.</returns>
     public int OnAck(AckFrame ack, int acked)
     {
         var errors = 0;
@@ -73,7 +87,7 @@ internal sealed class Reordering
         foreach (var range in ranges)
         {
             if (number >= range.Start)
-                return number < range.End; // newest first
+                return number < range.End; // The ranges are sorted in descending order, so no later range can match.
         }
         return false;
     }

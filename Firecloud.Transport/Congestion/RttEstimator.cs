@@ -1,29 +1,32 @@
-// RttEstimator.cs - smoothed round trip and its variation (RFC 9002, section 5). Pure: times are passed in, in microseconds.
+// Estimates the smoothed round-trip time (RTT) and its variation (RFC 9002, section 5). The caller passes in all times in
+// microseconds.
 namespace Firecloud.Transport.Congestion;
 
 internal sealed class RttEstimator
 {
-    /// <summary>Resolution of our timers, microseconds (kGranularity of RFC 9002, section 6.1.2).</summary>
+    /// <summary>The timer granularity in microseconds (kGranularity in RFC 9002, section 6.1.2).</summary>
     public const long GranularityUs = 1_000;
 
     public bool HasSample { get; private set; }
 
-    /// <summary>Latest sample, microseconds; 0 before the first one.</summary>
+    /// <summary>Gets the latest RTT sample in microseconds, or 0 before the first sample.</summary>
     public long LatestUs { get; private set; }
 
-    /// <summary>Least sample ever, microseconds. Not adjusted by the peer's delay.</summary>
+    /// <summary>
+    /// Gets the minimum RTT observed, in microseconds. The value is not adjusted for the peer's acknowledgement delay.
+    /// </summary>
     public long MinUs { get; private set; }
 
-    /// <summary>Smoothed round trip, microseconds; 0 before the first sample.</summary>
+    /// <summary>Gets the smoothed RTT in microseconds, or 0 before the first sample.</summary>
     public long SmoothedUs { get; private set; }
 
-    /// <summary>Mean deviation, microseconds.</summary>
+    /// <summary>Gets the mean deviation of the RTT in microseconds.</summary>
     public long VariationUs { get; private set; }
 
-    /// <summary>Takes one sample.</summary>
-    /// <param name="sampleUs">From sending a packet to its acknowledgement, microseconds.</param>
-    /// <param name="ackDelayUs">How long the peer says that it held the acknowledgement back, microseconds.</param>
-    /// <param name="maxAckDelayUs">The longest delay that is believed, microseconds.</param>
+    /// <summary>Updates the estimates with an RTT sample.</summary>
+    /// <param name="sampleUs">The time from sending a packet to receiving its acknowledgement, in microseconds.</param>
+    /// <param name="ackDelayUs">The acknowledgement delay that the peer reported, in microseconds.</param>
+    /// <param name="maxAckDelayUs">The upper limit applied to the reported acknowledgement delay, in microseconds.</param>
     public void OnSample(long sampleUs, long ackDelayUs, long maxAckDelayUs)
     {
         LatestUs = Math.Max(sampleUs, 1);

@@ -1,14 +1,20 @@
-// AckRanges.cs - which packet numbers arrived: detects duplicates and writes ACK frames (RFC 9000, sections 13.2.3 and 19.3).
-// Memory is bounded: when too many gaps stay open, the oldest range is forgotten and every number below it counts as seen.
-// That is safe: such a packet is treated as lost and its content comes again under a new number.
+// Tracks received packet numbers to detect duplicates and to write ACK frames (RFC 9000, sections 13.2.3 and 19.3).
+//
+// To bound memory, the oldest range is discarded when there are too many gaps, and all lower packet numbers are then treated as
+// duplicates. This is safe because the sender declares such a packet lost and retransmits its frames in a new packet.
 namespace Firecloud.Transport.Datagrams;
 
 internal sealed class AckRanges
 {
-    /// <summary>Ranges kept to detect duplicates. The replay window of the sealed protocol needs at least this much.</summary>
+    /// <summary>
+    /// The maximum number of ranges kept for duplicate detection. The replay window of encrypted sessions requires at least this
+    /// many.
+    /// </summary>
     public const int MaxKept = 256;
 
-    /// <summary>Ranges that one ACK frame carries, newest first. 32 are at most some 200 bytes.</summary>
+    /// <summary>
+    /// The maximum number of ranges in one ACK frame, which lists the newest ranges first. 32 ranges take up to about 200 bytes.
+    /// </summary>
     public const int MaxPerFrame = 32;
 
     private readonly RangeSet _seen = new();
@@ -18,8 +24,8 @@ internal sealed class AckRanges
 
     public int Count => _seen.Count;
 
-    /// <summary>Notes that a packet arrived.</summary>
-    /// <returns>False when it had arrived before, or is too old to tell.</returns>
+    /// <summary>Records a received packet number.</summary>
+    /// <returns>False if the packet is a duplicate or is too old to be checked.</returns>
     public bool Add(long number)
     {
         if (number < _floor || _seen.Add(number, number + 1) == 0)
@@ -34,11 +40,13 @@ internal sealed class AckRanges
         return true;
     }
 
-    /// <summary>Writes an ACK frame: type, largest, delay, count of further ranges, then length - 1 and gap - 1 in
-    /// turns.</summary>
-    /// <param name="to">Room for at least <see cref="MaxFrameSize"/> bytes.</param>
-    /// <param name="delayUs">Time since the largest packet arrived, microseconds.</param>
-    /// <returns>Bytes written.</returns>
+    /// <summary>
+    /// Writes an ACK frame: the type, the largest packet number, the delay, the number of additional ranges, and then alternating
+    /// range lengths and gaps, each minus one.
+    /// </summary>
+    /// <param name="to">The destination buffer, which must hold at least <see cref="MaxFrameSize"/> bytes.</param>
+    /// <param name="delayUs">The time since the packet with the largest number was received, in microseconds.</param>
+    /// <returns>The number of bytes written.</returns>
     public int WriteFrame(Span<byte> to, long delayUs)
     {
         Invariant.That(_seen.Count > 0);
@@ -58,27 +66,33 @@ internal sealed class AckRanges
         return at;
     }
 
-    /// <summary>The longest ACK frame: type, three numbers, and two of at most 8 bytes per range.</summary>
+    /// <summary>
+    /// The maximum size of an ACK frame in bytes: the type byte, three varints, and two varints per range, with up to 8 bytes per
+    /// varint.
+    /// </summary>
     public const int MaxFrameSize = 1 + (3 * 8) + (MaxPerFrame * 16);
 }
 
-/// <summary>A parsed ACK frame; one instance is used again and again.</summary>
+/// <summary>A parsed ACK frame. The instance is reused to avoid allocations.</summary>
 internal sealed class AckFrame
 {
     private readonly Span64[] _ranges = new Span64[AckRanges.MaxPerFrame];
 
     public long Largest { get; private set; }
 
-    /// <summary>Time between the arrival of the largest packet and the sending of this frame, microseconds.</summary>
+    /// <summary>
+    /// Gets the time between the peer's receipt of the largest acknowledged packet and its sending of this frame, in
+    /// microseconds.
+    /// </summary>
     public long DelayUs { get; private set; }
 
-    /// <summary>Acknowledged packet numbers, newest first.</summary>
+    /// <summary>Gets the ranges of acknowledged packet numbers in descending order.</summary>
     public ReadOnlySpan<Span64> Ranges => _ranges.AsSpan(0, Count);
 
     private int Count { get; set; }
 
-    /// <summary>Reads what follows the type byte.</summary>
-    /// <returns>False when the frame is truncated, has too many ranges or goes below packet 0.</returns>
+    /// <summary>Parses the fields of an ACK frame that follow the type byte.</summary>
+    /// <returns>False if the frame is truncated, has too many ranges or contains a negative packet number.</returns>
     public bool TryRead(ref ReadOnlySpan<byte> from)
     {
         Count = 0;

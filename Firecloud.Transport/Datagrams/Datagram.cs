@@ -1,14 +1,13 @@
-// Datagram.cs - the fixed header of every datagram, little-endian, 24 bytes, then the payload, then the seal's trailer:
+// Every datagram consists of a fixed 24-byte little-endian header, the payload and an integrity trailer. The header fields, with
+// their sizes in bytes, are: magic 0xF1 (1), kind (1), hops (1), key ID (1), origin (2), destination (2), session token (8) and
+// packet number (8).
 //
-//    0      1      2      3      4       6        8              16              24
-//   +------+------+------+------+-------+--------+--------------+---------------+---------+---------+
-//   | 0xF1 | kind | hops | key  | origin| destin.| session token| packet number | payload | trailer |
-//   +------+------+------+------+-------+--------+--------------+---------------+---------+---------+
+// The first byte is both the magic number and the format version. It is not an ASCII letter, which distinguishes these datagrams
+// from text datagrams (GET [, PUT [).
 //
-// The first byte is magic and version in one; it is no ASCII letter, so text datagrams (GET [, PUT [) are told apart by it.
-// Members put their ids (Members.cs) into origin and destination, and into hops what is left of the way (RoutePath.cs); others
-// write Unnumbered and 0. Relays change the hops, so the seal covers the header as if they were 0. The key id names
-// the secret; 0 is none (Seal.cs).
+// Between cluster members, origin and destination hold the member IDs, and hops holds the remaining route (see RoutePath). Other
+// senders write NoMemberId and 0. Relays modify the hops field, so the header is authenticated with that field set to 0. The key
+// ID identifies the secret, and 0 means that no secret is used (see ISeal).
 using System.Buffers.Binary;
 using Firecloud.Transport.Sealing;
 
@@ -17,24 +16,26 @@ namespace Firecloud.Transport.Datagrams;
 internal enum DatagramKind : byte
 {
     None = 0,
-    Hello = 1, // asks for a session; padded, so that no answer is longer
-    Retry = 2, // answer to a first Hello: come again with this cookie, which proves your address
-    HelloAck = 3, // answer to a Hello with a good cookie: the session exists
-    Data = 4, // frames of a session
-    Reset = 5, // "I know no session with this token"; its number is that of the packet that it answers
-    Probe = 6, // between members, directly: whom the sender hears
+    // Requests a session. The datagram is padded so that no response is larger, which prevents amplification attacks.
+    Hello = 1,
+    Retry = 2, // Responds to an initial Hello with a cookie, which the sender must echo to validate its address.
+    HelloAck = 3, // Accepts a Hello that carries a valid cookie.
+    Data = 4, // Carries the frames of an established session.
+    Reset = 5, // Reports that the session token is unknown. The packet number echoes that of the triggering packet.
+    Probe = 6, // Sent directly between members to report the members from which the sender receives datagrams.
 }
 
-/// <summary>Why a datagram is dropped.</summary>
+/// <summary>The reason why a received datagram is dropped.</summary>
 internal enum DatagramError
 {
     None,
     Malformed,
     Checksum,
-    WrongKey, // sealed with a secret that this node doesn't have
-    Forged, // the seal does not fit: another secret with the same key id, or altered
-    Replayed, // a packet number that was taken before, or is too old to tell
-    Unsealed, // this node has a secret, the datagram has no seal
+    WrongKey, // The datagram is encrypted with a secret that this node does not have.
+    // Authentication failed, because the datagram was modified or uses a different secret with the same key ID.
+    Forged,
+    Replayed, // The packet number was already received or is too old to be checked.
+    Unsealed, // The datagram is not encrypted, but this node requires a secret.
 }
 
 internal readonly record struct DatagramHeader(
@@ -52,30 +53,38 @@ internal readonly record struct DatagramHeader(
     public const int KeyIdAt = 3;
     public const int NumberAt = 16;
 
-    /// <summary>Id of a node without a number.</summary>
+    /// <summary>The origin or destination ID of a node that is not a cluster member.</summary>
     public const ushort Unnumbered = 0xFFFF;
 
-    /// <summary>Largest UDP payload over IPv4, bytes: 65,535 - 20 (IP) - 8 (UDP).</summary>
+    /// <summary>The maximum UDP payload size over IPv4 in bytes: 65,535 - 20 (IP header) - 8 (UDP header).</summary>
     public const int MaxDatagram = 65_507;
 
-    /// <summary>Where the hops are.</summary>
+    /// <summary>The byte offset of the hops field in the header.</summary>
     public const int HopsAt = 2;
 
-    /// <summary>The header of a datagram between two that are not both members.</summary>
+    /// <summary>
+    /// Creates the header of a datagram without member IDs, for use when at least one endpoint is not a cluster member.
+    /// </summary>
     public static DatagramHeader Direct(DatagramKind kind, ulong token, long number) =>
         Between((Unnumbered, Unnumbered), kind, token, number);
 
-    /// <summary>The header of a datagram whose hops are set when it is sent.</summary>
+    /// <summary>
+    /// Creates a header with the given origin and destination IDs. The hops field is set when the datagram is sent.
+    /// </summary>
     public static DatagramHeader Between((ushort Origin, ushort Destination) ids, DatagramKind kind, ulong token, long number) =>
         new(kind, 0, 0, ids.Origin, ids.Destination, token, number);
 
-    /// <summary>Whether a datagram that <see cref="Write"/> began says nothing of its origin, so that no relay would take
-    /// it.</summary>
+    /// <summary>
+    /// Returns true if the header written by <see cref="Write"/> has no origin member ID, in which case relays reject the
+    /// datagram.
+    /// </summary>
     public static bool IsUnnumbered(ReadOnlySpan<byte> datagram) =>
         BinaryPrimitives.ReadUInt16LittleEndian(datagram[4..]) == Unnumbered;
 
-    /// <summary>Reads what a relay needs, of a datagram that is not opened yet.</summary>
-    /// <returns>False when it is none of this version; the whole check is <see cref="TryRead"/>'s.</returns>
+    /// <summary>Reads the routing fields of a datagram without authenticating or decrypting it.</summary>
+    /// <returns>
+    /// False if the datagram is too short or has a different format version. <see cref="TryRead"/> performs the full validation.
+    /// </returns>
     public static bool TryPeek(
         ReadOnlySpan<byte> datagram,
         out DatagramKind kind,
@@ -105,8 +114,8 @@ internal readonly record struct DatagramHeader(
         BinaryPrimitives.WriteInt64LittleEndian(to[16..], Number);
     }
 
-    /// <summary>Reads a header, without a look at the seal.</summary>
-    /// <returns>False when it is too short, of another version, or a field is out of range.</returns>
+    /// <summary>Parses the header without authenticating the datagram.</summary>
+    /// <returns>False if the datagram is too short, has a different format version or contains an out-of-range field.</returns>
     public static bool TryParse(ReadOnlySpan<byte> datagram, out DatagramHeader header)
     {
         header = default;
@@ -129,11 +138,11 @@ internal readonly record struct DatagramHeader(
         return true;
     }
 
-    /// <summary>Reads, checks and opens a datagram.</summary>
-    /// <param name="datagram">What the socket gave; the seal may decrypt it in place.</param>
-    /// <param name="seal">Checks the trailer.</param>
-    /// <param name="header">The header, default on an error.</param>
-    /// <param name="payload">The bytes between header and trailer, empty on an error.</param>
+    /// <summary>Parses, authenticates and decrypts a datagram.</summary>
+    /// <param name="datagram">The received bytes, which may be decrypted in place.</param>
+    /// <param name="seal">The packet protection that verifies the trailer.</param>
+    /// <param name="header">The parsed header, or the default value on an error.</param>
+    /// <param name="payload">The bytes between the header and the trailer, or an empty span on an error.</param>
     public static DatagramError TryRead(
         Span<byte> datagram,
         ISeal seal,

@@ -1,13 +1,21 @@
-// Frames.cs - what a Data datagram's payload is made of. Numbers are varints (Varint.cs):
-//   PADDING                                       nothing; fills up short datagrams, and probes of what the path carries
-//   ACK      largest, delay µs, count, length - 1, then count times gap - 1, length - 1     (AckRanges.cs)
-//   PING                                          asks for an acknowledgement, nothing else
-//   OPEN     association                          a new association; answered with OPEN_OK or CLOSE
-//   OPEN_OK  association
-//   CLOSE    association, end, 0 or 1             no more after `end` bytes; 1: at once, whatever is missing
-//   STREAM   association, offset, length, bytes   a piece of its stream
-//   BYE                                           the sender ends the session
-// Association ids are even when the side with the smaller handshake number opened them, odd otherwise.
+// The frames that make up the payload of a Data datagram. All numbers are varints.
+//
+// PADDING has no fields and pads short datagrams and path MTU probes.
+//
+// ACK (largest, delay in microseconds, range count, first length - 1, then gap - 1 and length - 1 per range) acknowledges
+// packets.
+//
+// PING has no fields and only elicits an acknowledgement.
+//
+// OPEN (association) opens an association. The peer responds with OPEN_OK (association) or CLOSE.
+//
+// CLOSE (association, final size, abort flag) ends the stream after the final size, or immediately if the flag is 1.
+//
+// STREAM (association, offset, length, bytes) carries stream data.
+//
+// BYE has no fields and closes the session.
+//
+// The endpoint with the smaller handshake nonce opens associations with even IDs, and the other endpoint uses odd IDs.
 using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Datagrams;
@@ -24,13 +32,13 @@ internal enum FrameType : byte
     Bye = 7,
 }
 
-/// <summary>Writes frames into a datagram's payload.</summary>
+/// <summary>Writes frames into the payload of a datagram.</summary>
 internal ref struct FrameWriter(Span<byte> room)
 {
-    /// <summary>The longest control frame, bytes.</summary>
+    /// <summary>The maximum size of a control frame in bytes.</summary>
     public const int MaxControlSize = 1 + 8 + 8 + 1;
 
-    /// <summary>What a STREAM frame needs besides its data at most, bytes.</summary>
+    /// <summary>The maximum size of a STREAM frame header in bytes.</summary>
     public const int StreamOverhead = 1 + 8 + 8 + 4;
 
     private readonly Span<byte> _room = room;
@@ -41,7 +49,7 @@ internal ref struct FrameWriter(Span<byte> room)
 
     public void Ack(AckRanges ranges, long delayUs) => Length += ranges.WriteFrame(_room[Length..], delayUs);
 
-    /// <summary>Fills up with PADDING.</summary>
+    /// <summary>Appends PADDING frames until the payload has the given length.</summary>
     public void PadTo(int length)
     {
         if (Length >= length)
@@ -68,12 +76,14 @@ internal ref struct FrameWriter(Span<byte> room)
         _room[Length++] = atOnce ? (byte)1 : (byte)0;
     }
 
-    /// <summary>Writes a STREAM frame with as much as fits and the sender has.</summary>
-    /// <returns>Bytes of data; 0 when the sender had none, then nothing is written.</returns>
+    /// <summary>Writes a STREAM frame with as much of the sender's pending data as fits.</summary>
+    /// <returns>
+    /// The number of data bytes written. If the sender has no pending data, the result is 0 and no frame is written.
+    /// </returns>
     public int Stream(long association, StreamSender sender, out long offset)
     {
-        // The data is copied behind the longest possible head, then moved up if the head is shorter: one small memmove
-        // instead of asking the sender twice.
+        // Copy the data to the position after the largest possible frame header, and move the data if the actual header is
+        // shorter. One small memmove is cheaper than calling the sender twice.
         var start = Length;
         var body = _room[(start + StreamOverhead)..];
         var count = sender.Take(body, out offset);

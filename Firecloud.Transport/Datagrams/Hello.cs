@@ -1,13 +1,16 @@
-// Hello.cs - the payload of the three handshake datagrams. A first Hello is answered with a cookie made from its source, so a
-// forged source gets no session; the second Hello brings the cookie and is answered with HelloAck. Each side's boot number
-// tells its incarnations apart, its number (nonce) its attempts; the session token comes from both numbers and boots.
-// The fields are little-endian, with these sizes in bytes: boot 8, number 8, echo 8, cookie 8, window 8, address length 2,
+// The payload of the three handshake datagrams: Hello, Retry and HelloAck. The receiver responds to an initial Hello with a
+// cookie derived from the source address, so that a spoofed address cannot create a session. The second Hello echoes the cookie
+// and receives a HelloAck. The boot ID distinguishes the processes of an endpoint, and the nonce distinguishes its handshake
+// attempts. The session token is derived from the boot IDs and nonces of both endpoints.
+//
+// The fields are little-endian, with these sizes in bytes: boot ID 8, nonce 8, echo 8, cookie 8, window 8, address length 2,
 // address (ASCII), max version 1, min version 1, length 2 (counted from the max version), session 8, ephemeral key 32.
 //
-// VERSIONS The fields up to and including the length never move, so that any two releases can read each other's version range.
-//          A later version may append fields, which this version skips by using the length. The range is authenticated like
-//          every other field, so an attacker without the secret cannot force a lower version.
-// DIGEST   A hash of the fields that are the same in every datagram of one attempt. It excludes echo, cookie and session.
+// The fields up to and including the length never move, so that any two releases can read each other's version range. A later
+// version may append fields, which this version skips by using the length. The range is authenticated like every other field, so
+// an attacker without the secret cannot force a lower version.
+//
+// The digest is a hash of the fields that are the same in every datagram of one attempt. It excludes echo, cookie and session.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using System.Text;
@@ -15,13 +18,17 @@ using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Datagrams;
 
-/// <summary>Handshake fields.</summary>
-/// <param name="Boot">Random number of the sender's process.</param>
-/// <param name="Number">Random number of the sender's attempt.</param>
-/// <param name="Echo">The other side's <paramref name="Number"/>, in answers.</param>
-/// <param name="Cookie">In Retry: to be brought back. In Hello: brought back, 0 the first time.</param>
-/// <param name="WindowBytes">Bytes of a stream that the sender takes beyond what it acknowledged.</param>
-/// <param name="Address">Akka's address of the sender, as its configuration has it.</param>
+/// <summary>The fields of a Hello, Retry or HelloAck datagram.</summary>
+/// <param name="Boot">The random ID of the sender's process, which changes on every restart.</param>
+/// <param name="Number">The random nonce of the sender's handshake attempt.</param>
+/// <param name="Echo">In a response, the <paramref name="Number"/> of the Hello that triggered the response.</param>
+/// <param name="Cookie">
+/// The address validation cookie, which a Retry issues and the next Hello echoes. The value is 0 in the initial Hello.
+/// </param>
+/// <param name="WindowBytes">
+/// The sender's receive window: the number of stream bytes that it accepts beyond the acknowledged offset.
+/// </param>
+/// <param name="Address">The sender's Akka address, exactly as configured.</param>
 internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulong Cookie, long WindowBytes, string Address)
 {
     private const int FixedSize = 42;
@@ -30,28 +37,34 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
     private const int KeyAt = 12;
     private const int ExtensionSize = KeyAt + Bytes32.Size;
 
-    /// <summary>Longest address: a scheme, a system name, a host of 253, a port.</summary>
+    /// <summary>
+    /// The maximum length of an Akka address, which covers the scheme, the system name, a 253-character host name and the port.
+    /// </summary>
     public const int MaxAddress = 320;
 
-    /// <summary>Every Hello is padded to this, so that no answer is longer than what was asked.</summary>
+    /// <summary>The size in bytes to which every Hello is padded, so that no response is larger than the request.</summary>
     public const int PaddedSize = FixedSize + MaxAddress + ExtensionSize;
 
     /// <summary>The protocol versions that the sender supports.</summary>
     public VersionRange Versions { get; init; } = VersionRange.Supported;
 
-    /// <summary>In a Hello: token of a session that the sender has, to be asked whether the other side has it too; 0 for none. In
-    /// HelloAck: the same if it has, else 0.</summary>
+    /// <summary>
+    /// Gets the token of an existing session that the sender of a Hello wants to verify, or 0 for none. A HelloAck echoes the
+    /// token if the responder also has that session, and contains 0 otherwise.
+    /// </summary>
     public ulong Session { get; init; }
 
-    /// <summary>The sender's public key for this attempt; zeros in a Retry, and where there is no secret.</summary>
+    /// <summary>
+    /// Gets the sender's ephemeral public key. The key is all zeros in a Retry and when no secret is configured.
+    /// </summary>
     public Bytes32 Key { get; init; }
 
     /// <summary>The hash of the fields that stay the same during one attempt. The session keys depend on it.</summary>
     public Bytes32 Digest { get; init; }
 
-    /// <summary>Writes the payload.</summary>
-    /// <param name="to">Room for <see cref="PaddedSize"/> bytes.</param>
-    /// <returns>Bytes written, <see cref="PaddedSize"/> at most.</returns>
+    /// <summary>Serializes the handshake fields.</summary>
+    /// <param name="to">The destination buffer, which must hold at least <see cref="PaddedSize"/> bytes.</param>
+    /// <returns>The number of bytes written, which is at most <see cref="PaddedSize"/>.</returns>
     public int Write(Span<byte> to)
     {
         BinaryPrimitives.WriteUInt64LittleEndian(to, Boot);
@@ -69,7 +82,7 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
         return end + ExtensionSize;
     }
 
-    /// <summary>The same with the <see cref="Digest"/> of what it says.</summary>
+    /// <summary>Returns a copy whose <see cref="Digest"/> is computed from the current fields.</summary>
     public Hello WithDigest()
     {
         Span<byte> payload = stackalloc byte[PaddedSize];
@@ -77,7 +90,7 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
         return this with { Digest = DigestOf(payload[..length], length - ExtensionSize) };
     }
 
-    /// <summary>Reads a payload.</summary>
+    /// <summary>Parses the payload of a handshake datagram.</summary>
     /// <returns>False if the payload is truncated or a field is out of range.</returns>
     public static bool TryRead(ReadOnlySpan<byte> from, out Hello hello)
     {
@@ -135,7 +148,10 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
         return Bytes32.From(digest);
     }
 
-    /// <summary>The session's token: the same on both sides, whoever began. SplitMix64's mixer over all four numbers.</summary>
+    /// <summary>
+    /// Derives the session token from both boot IDs and nonces with the SplitMix64 mixer. Both endpoints compute the same token,
+    /// regardless of which endpoint initiated the handshake.
+    /// </summary>
     public static ulong Token(ulong boot, ulong number, ulong peerBoot, ulong peerNumber)
     {
         var mine = Mix(Mix(boot) ^ number);
@@ -143,7 +159,7 @@ internal readonly record struct Hello(ulong Boot, ulong Number, ulong Echo, ulon
         return Mix(Math.Min(mine, theirs) ^ Mix(Math.Max(mine, theirs)));
     }
 
-    /// <summary>The finaliser of SplitMix64 (Steele, Lea, Flood, OOPSLA 2014).</summary>
+    /// <summary>Applies the SplitMix64 finalizer (Steele, Lea and Flood, OOPSLA 2014).</summary>
     public static ulong Mix(ulong value)
     {
         value = unchecked(value + 0x9E37_79B9_7F4A_7C15);

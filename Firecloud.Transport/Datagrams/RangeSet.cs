@@ -1,8 +1,11 @@
-// RangeSet.cs - a set of integers kept as sorted, disjoint, half-open ranges. Three users: packet numbers seen, stream bytes
-// acknowledged out of order, stream bytes lost. All of them merge quickly, so a sorted list with binary search is enough.
+// A set of integers stored as sorted, disjoint, half-open ranges. The set tracks received packet numbers, stream bytes
+// acknowledged out of order, and lost stream bytes. In all three cases the ranges merge quickly, so a sorted list with binary
+// search is sufficient.
 namespace Firecloud.Transport.Datagrams;
 
-/// <summary>The integers from <paramref name="Start"/> up to, not including, <paramref name="End"/>.</summary>
+/// <summary>
+/// The half-open range of integers from <paramref name="Start"/> (inclusive) to <paramref name="End"/> (exclusive).
+/// </summary>
 internal readonly record struct Span64(long Start, long End)
 {
     public long Length => End - Start;
@@ -22,13 +25,13 @@ internal sealed class RangeSet
         return index < _ranges.Count && _ranges[index].Start <= value;
     }
 
-    /// <summary>Adds a range.</summary>
-    /// <returns>How many of its integers were not in the set before.</returns>
+    /// <summary>Adds the half-open range [start, end) to the set.</summary>
+    /// <returns>The number of integers that were not already in the set.</returns>
     public long Add(long start, long end)
     {
         if (start >= end)
             return 0;
-        var first = FirstEndingAfter(start - 1); // a range that only touches is merged too
+        var first = FirstEndingAfter(start - 1); // Searching from start - 1 also merges an adjacent range.
         var (low, high, known) = (start, end, 0L);
         var next = first;
         for (; next < _ranges.Count && _ranges[next].Start <= end; next++)
@@ -48,7 +51,7 @@ internal sealed class RangeSet
         return end - start - known;
     }
 
-    /// <summary>Takes a range out of the set, whether or not it was in it.</summary>
+    /// <summary>Removes the half-open range [start, end) from the set. Integers that are not in the set are ignored.</summary>
     public void Remove(long start, long end)
     {
         if (start >= end)

@@ -1,25 +1,26 @@
-// Varint.cs - unsigned integers of 1, 2, 4 or 8 bytes, as in RFC 9000, section 16: the top two bits of the first byte
-// give the length, the rest is big-endian. Small numbers (most ids, lengths, offsets) cost one or two bytes.
+// Variable-length unsigned integers of 1, 2, 4 or 8 bytes (RFC 9000, section 16). The top two bits of the first byte encode the
+// length, and the remaining bits hold the big-endian value. Most IDs, lengths and offsets need only one or two bytes.
 using System.Buffers.Binary;
 
 namespace Firecloud.Transport.Datagrams;
 
 internal static class Varint
 {
-    /// <summary>The greatest value that fits: 62 bits.</summary>
+    /// <summary>The largest value that can be encoded, which has 62 bits.</summary>
     public const ulong Max = (1UL << 62) - 1;
 
-    /// <summary>Bytes that <see cref="Write"/> needs: 1, 2, 4 or 8.</summary>
+    /// <summary>Returns the number of bytes that <see cref="Write"/> needs for a value: 1, 2, 4 or 8.</summary>
     public static int Size(ulong value) =>
         value < 1UL << 6 ? 1
         : value < 1UL << 14 ? 2
         : value < 1UL << 30 ? 4
         : 8;
 
-    /// <summary>Writes a value to the start of a span that has room for it.</summary>
-    /// <returns>Bytes written.</returns>
-    /// <exception cref="System.Diagnostics.UnreachableException">The value exceeds <see cref="Max"/>: a bug in the
-    /// caller.</exception>
+    /// <summary>Writes a value to the start of a span, which must be large enough.</summary>
+    /// <returns>The number of bytes written.</returns>
+    /// <exception cref="System.Diagnostics.UnreachableException">
+    /// The value exceeds <see cref="Max"/>, which indicates a bug in the caller.
+    /// </exception>
     public static int Write(Span<byte> to, ulong value)
     {
         Invariant.That(value <= Max);
@@ -40,8 +41,8 @@ internal static class Varint
         }
     }
 
-    /// <summary>Reads a value and moves the span behind it.</summary>
-    /// <returns>False when the span ends too early; then the span is unchanged.</returns>
+    /// <summary>Reads a value and advances the span past it.</summary>
+    /// <returns>False if the span is too short, in which case the span is unchanged.</returns>
     public static bool TryRead(ref ReadOnlySpan<byte> from, out long value)
     {
         value = 0;

@@ -13,7 +13,7 @@ internal readonly record struct VersionRange(byte Min, byte Max)
     /// </summary>
     public const string TestOverridePath = "firecloud-tests.protocol-versions";
 
-    /// <summary>The versions that this build implements.</summary>
+    /// <summary>Gets the protocol versions that this build implements.</summary>
     public static VersionRange Supported => new(4, 4);
 
     /// <summary>Returns the range to advertise in handshakes: <see cref="Supported"/>, unless a test overrides it.</summary>

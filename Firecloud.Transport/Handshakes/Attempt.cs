@@ -1,5 +1,5 @@
-// Attempt.cs - one try of this side to come to a session with a peer, or to find out whether the peer still knows the one there
-// is. Under the link's lock.
+// An outgoing handshake attempt, which either establishes a session with a peer or verifies that the peer still has the current
+// session. The lock of the owning link protects this class.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 
@@ -7,11 +7,11 @@ namespace Firecloud.Transport.Handshakes;
 
 internal sealed class Attempt : IDisposable
 {
-    /// <summary>Begins one; nothing is sent yet.</summary>
-    /// <param name="handshakes">Of who asks.</param>
-    /// <param name="about">Token of the session that the peer is asked about; 0 for none.</param>
-    /// <param name="secret">The one to begin with; null without any.</param>
-    /// <param name="untilUs">When it is over for a peer that is no member, microseconds.</param>
+    /// <summary>Creates a handshake attempt without sending anything.</summary>
+    /// <param name="handshakes">The source of the local handshake fields.</param>
+    /// <param name="about">The token of the existing session to verify, or 0 for none.</param>
+    /// <param name="secret">The secret to try first, or null if no secret is configured.</param>
+    /// <param name="untilUs">The time at which the attempt expires if the peer is not a cluster member, in microseconds.</param>
     public Attempt(HandshakeDatagrams handshakes, ulong about, SecretKey? secret, long untilUs)
     {
         (About, Secret, UntilUs) = (about, secret, untilUs);
@@ -21,18 +21,18 @@ internal sealed class Attempt : IDisposable
 
     public ulong About { get; }
 
-    /// <summary>What this side says of itself, without cookie.</summary>
+    /// <summary>Gets the local handshake fields, without a cookie.</summary>
     public Hello Own { get; }
 
-    /// <summary>Null without a secret.</summary>
+    /// <summary>Gets the ephemeral key pair, or null if no secret is configured.</summary>
     public KeyPair? Pair { get; }
 
     public SecretKey? Secret { get; set; }
 
-    /// <summary>What the peer gave to be brought back.</summary>
+    /// <summary>Gets or sets the cookie from the peer's Retry, which the next Hello must echo.</summary>
     public ulong Cookie { get; set; }
 
-    /// <summary>When to ask again, microseconds.</summary>
+    /// <summary>Gets or sets the time at which the Hello is retransmitted, in microseconds.</summary>
     public long NextAtUs { get; set; }
 
     public long UntilUs { get; set; }

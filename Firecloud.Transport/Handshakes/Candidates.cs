@@ -1,8 +1,9 @@
-// Candidates.cs - sessions that a peer asked for and has not proved yet. Under the link's lock.
+// Candidate sessions, which a peer has requested but not yet confirmed. The lock of the owning link protects them.
 //
-// A Hello, also one with a good cookie, may be a recorded one. So it gets an answer with a new number of ours and nothing else:
-// the session begins, and the one before it ends, with the first packet that is sealed under both numbers. Whoever only
-// sends old datagrams again can't make one. Without a secret the same is done, though it proves less.
+// Any Hello may be a replay, even with a valid cookie. A Hello therefore only triggers a response with a fresh local nonce. The
+// new session replaces the current session when the first packet arrives that is authenticated with keys derived from both
+// nonces. An attacker who only replays datagrams cannot create such a packet. The same procedure is used without a secret, but
+// gives weaker guarantees.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Sealing;
@@ -18,12 +19,15 @@ namespace Firecloud.Transport.Handshakes;
 /// <param name="SinceUs">The creation time in microseconds.</param>
 internal sealed record Candidate(Hello Hello, Hello Own, ulong Token, ISeal Seal, SecretKey? Secret, long SinceUs);
 
-/// <summary>Keeps a few sessions ready that may begin.</summary>
-/// <param name="node">Hands their datagrams to the link.</param>
-/// <param name="link">Whose they are.</param>
+/// <summary>Holds a small number of candidate sessions until the peer confirms one of them.</summary>
+/// <param name="node">The local node, which dispatches the datagrams of the candidates to the link.</param>
+/// <param name="link">The link that owns the candidates.</param>
 internal sealed class Candidates(UdpNode node, PeerLink link)
 {
-    /// <summary>More than one, so that a stale Hello does not push out the one under way.</summary>
+    /// <summary>
+    /// The maximum number of candidates. The limit is greater than one so that a stale Hello does not evict the handshake in
+    /// progress.
+    /// </summary>
     private const int Most = 4;
 
     private readonly List<Candidate> _all = [];
@@ -38,7 +42,9 @@ internal sealed class Candidates(UdpNode node, PeerLink link)
         return null;
     }
 
-    /// <summary>The one that a Hello's number asked for.</summary>
+    /// <summary>
+    /// Returns the candidate that was created for the peer's Hello with the given nonce, or null if there is none.
+    /// </summary>
     public Candidate? ByNumber(ulong number)
     {
         foreach (var candidate in _all)
@@ -67,7 +73,7 @@ internal sealed class Candidates(UdpNode node, PeerLink link)
         return new Candidate(hello, own, token, seal, secret, nowUs);
     }
 
-    /// <summary>Keeps one ready; the oldest goes when there are too many.</summary>
+    /// <summary>Adds a candidate, and evicts the oldest candidate if the limit is reached.</summary>
     public void Add(Candidate candidate)
     {
         if (_all.Count == Most)
@@ -76,21 +82,21 @@ internal sealed class Candidates(UdpNode node, PeerLink link)
         node.Links.Register(candidate.Token, link);
     }
 
-    /// <summary>One becomes the session: the others are forgotten.</summary>
+    /// <summary>Releases a candidate to become the session, and discards all other candidates.</summary>
     public void Choose(Candidate candidate)
     {
         _all.Remove(candidate);
         DropAll();
     }
 
-    /// <summary>None becomes the session.</summary>
+    /// <summary>Discards all candidates.</summary>
     public void DropAll()
     {
         while (_all.Count > 0)
             Drop(_all[^1]);
     }
 
-    /// <summary>Forgets those that nobody proved in time.</summary>
+    /// <summary>Discards the candidates that the peer has not confirmed within twice the connect timeout.</summary>
     public void DropOld(long nowUs)
     {
         for (var i = _all.Count - 1; i >= 0; i--)

@@ -4,19 +4,24 @@ using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <summary>Proofs that a Hello's sender gets what is sent to its address: bound to address, boot, number and time, so that
-/// nothing has to be remembered. The receive thread's.</summary>
+/// <summary>
+/// Issues and verifies stateless address validation cookies. A cookie is an HMAC of the sender's address, boot ID and nonce and
+/// of the current time period. Only the receive thread uses this class.
+/// </summary>
 internal sealed class Cookies
 {
-    /// <summary>A cookie is good for once to twice this time, microseconds.</summary>
+    /// <summary>
+    /// The length of a cookie period in microseconds. A cookie is valid in the period in which it was issued and in the next
+    /// period.
+    /// </summary>
     private const long LifeUs = 10_000_000;
 
     private readonly byte[] _key = RandomNumberGenerator.GetBytes(32);
 
-    /// <summary>The cookie of a Hello; never 0.</summary>
-    /// <param name="hello">What the sender says of itself.</param>
-    /// <param name="from">Key of its address.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Computes the cookie for a Hello. The result is never 0.</summary>
+    /// <param name="hello">The sender's handshake fields.</param>
+    /// <param name="from">The sender's address, encoded as a peer key.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public ulong For(in Hello hello, ulong from, long nowUs)
     {
         Span<byte> input = stackalloc byte[32];
@@ -29,7 +34,7 @@ internal sealed class Cookies
         return BinaryPrimitives.ReadUInt64LittleEndian(hash) | 1;
     }
 
-    /// <summary>Whether a Hello brings the cookie that its sender was given.</summary>
+    /// <summary>Returns true if a Hello carries a valid cookie for its source address.</summary>
     public bool IsIn(in Hello hello, ulong from, long nowUs) =>
         hello.Cookie != 0 && (hello.Cookie == For(hello, from, nowUs) || hello.Cookie == For(hello, from, nowUs - LifeUs));
 }

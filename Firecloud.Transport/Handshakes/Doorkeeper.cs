@@ -1,7 +1,6 @@
-// Doorkeeper.cs - datagrams of those who have no session with this node: they get short answers, and cost no memory until they
-// have proved where they are. Nothing is answered with more bytes than it had.
-//
-// THREAD   the receive thread.
+// Handles datagrams from peers that have no session with this node. No state is allocated for a peer until its address is
+// validated. A response is never larger than its request, which prevents amplification attacks. Only the receive thread uses this
+// class.
 using System.Net;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;
@@ -11,8 +10,8 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <summary>Answers handshakes until there is a link that can, and denies sessions that this node doesn't know.</summary>
-/// <param name="node">Whose door it is.</param>
+/// <summary>Responds to handshakes until a link exists for the peer, and sends a Reset for packets of unknown sessions.</summary>
+/// <param name="node">The local node.</param>
 internal sealed class Doorkeeper(UdpNode node)
 {
     private const int MaxResetsPerSecond = 1_000;
@@ -22,14 +21,14 @@ internal sealed class Doorkeeper(UdpNode node)
     private long _resetSecond;
     private int _resets;
 
-    /// <summary>Datagrams of sessions that this node doesn't know.</summary>
+    /// <summary>Gets the number of received datagrams that belong to an unknown session.</summary>
     public long UnknownSessions => Interlocked.Read(ref _unknownSessions);
 
-    /// <summary>A datagram that belongs to no session.</summary>
-    /// <param name="header">Its header; no Data.</param>
-    /// <param name="datagram">All of it, still sealed.</param>
-    /// <param name="from">Who made it.</param>
-    /// <param name="via">Member that relayed it; -1 if it came directly.</param>
+    /// <summary>Processes a datagram that does not belong to a session.</summary>
+    /// <param name="header">The parsed header, whose kind must not be Data.</param>
+    /// <param name="datagram">The complete datagram, not yet authenticated or decrypted.</param>
+    /// <param name="from">The address of the original sender.</param>
+    /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
     public void Take(in DatagramHeader header, Span<byte> datagram, SocketAddress from, int via)
     {
         var error = node.Handshakes.Open(datagram, out var secret, out var payload);
@@ -45,11 +44,11 @@ internal sealed class Doorkeeper(UdpNode node)
             node.Network.Refuse();
     }
 
-    /// <summary>Says that this node knows no such session, with as many bytes as came at most.</summary>
-    /// <param name="header">Of what came.</param>
-    /// <param name="length">Its bytes.</param>
-    /// <param name="from">Who made it.</param>
-    /// <param name="via">Member that relayed it; -1 if it came directly.</param>
+    /// <summary>Responds to a packet of an unknown session with a Reset that is no larger than the packet.</summary>
+    /// <param name="header">The header of the received packet.</param>
+    /// <param name="length">The size of the received packet in bytes.</param>
+    /// <param name="from">The address of the original sender.</param>
+    /// <param name="via">The ID of the member that relayed the packet, or -1 if the packet arrived directly.</param>
     public void Deny(in DatagramHeader header, int length, SocketAddress from, int via)
     {
         if (!MayAnswer(header.KeyId, out var secret))
@@ -70,7 +69,8 @@ internal sealed class Doorkeeper(UdpNode node)
         node.Handshakes.SendReset(header, secret, from, key, echo: via);
     }
 
-    // Of several secrets with one id nobody knows which the sender has: they take turns, and it goes on asking.
+    // If several secrets share a key ID, the sender's secret is unknown. Successive Resets rotate through these secrets, and the
+    // sender retransmits until a Reset matches.
     private bool MayAnswer(byte keyId, out SecretKey? secret)
     {
         secret = null;
@@ -122,7 +122,7 @@ internal sealed class Doorkeeper(UdpNode node)
             return;
         }
         if (node.Listener is null || node.IsStopped)
-            return; // the peer asks again
+            return; // The peer will retransmit its Hello.
         // A peer without a common version also gets a Retry with the local range, so that it can log the mismatch too.
         if (node.Versions.Negotiate(hello.Versions) is null || !_cookies.IsIn(hello, key, nowUs))
         {

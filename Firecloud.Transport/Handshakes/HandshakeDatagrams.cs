@@ -1,5 +1,4 @@
-// HandshakeDatagrams.cs - what this node says outside of sessions: handshakes, resets, probes. Any thread; nothing changes in
-// here.
+// This class is immutable and thread-safe.
 using System.Net;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
@@ -8,11 +7,13 @@ using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <summary>Seals, sends and opens the datagrams that belong to no session.</summary>
+/// <summary>
+/// Encrypts, sends and decrypts the datagrams that do not belong to a session: handshakes, resets and link probes.
+/// </summary>
 /// <param name="settings">The source of the secrets and the receive window.</param>
 /// <param name="versions">The protocol versions to advertise.</param>
-/// <param name="boot">This process's incarnation.</param>
-/// <param name="address">Akka's address of this node.</param>
+/// <param name="boot">The random boot ID of this process.</param>
+/// <param name="address">The Akka address of this node.</param>
 /// <param name="network">The network that carries the datagrams.</param>
 internal sealed class HandshakeDatagrams(
     UdpSettings settings,
@@ -24,7 +25,7 @@ internal sealed class HandshakeDatagrams(
 {
     private readonly HandshakeSeal? _seal = settings.Ring is null ? null : new HandshakeSeal(settings.Ring);
 
-    /// <summary>Bytes of the trailer.</summary>
+    /// <summary>Gets the size of the datagram trailer in bytes.</summary>
     public int Overhead => _seal?.Overhead ?? ChecksumSeal.Instance.Overhead;
 
     /// <summary>Returns the local handshake fields.</summary>
@@ -37,20 +38,20 @@ internal sealed class HandshakeDatagrams(
             Key = pair?.Public ?? default,
         }.WithDigest();
 
-    /// <summary>The answer to a first Hello.</summary>
-    /// <param name="hello">What came.</param>
-    /// <param name="cookie">To be brought back.</param>
+    /// <summary>Creates the Retry response to an initial Hello.</summary>
+    /// <param name="hello">The received Hello.</param>
+    /// <param name="cookie">The cookie that the peer must echo in its next Hello.</param>
     public Hello Retry(in Hello hello, ulong cookie) =>
         new(boot, 0, hello.Number, cookie, settings.ReceiveWindowBytes, address) { Versions = versions };
 
-    /// <summary>Sends a handshake datagram; a Hello is padded.</summary>
-    /// <param name="kind">Hello, Retry or HelloAck.</param>
-    /// <param name="hello">What it says.</param>
-    /// <param name="secret">Which one seals it; null without any.</param>
-    /// <param name="to">Where it goes.</param>
-    /// <param name="key">The same as a number.</param>
-    /// <param name="way">How it is to go.</param>
-    /// <param name="echo">Member that relayed what this answers; -1 for none.</param>
+    /// <summary>Sends a handshake datagram. A Hello is padded to its fixed size.</summary>
+    /// <param name="kind">The datagram kind: Hello, Retry or HelloAck.</param>
+    /// <param name="hello">The handshake fields to send.</param>
+    /// <param name="secret">The secret that protects the datagram, or null if no secret is configured.</param>
+    /// <param name="to">The destination address.</param>
+    /// <param name="key">The destination address, encoded as a peer key.</param>
+    /// <param name="way">The paths over which the datagram is sent.</param>
+    /// <param name="echo">The ID of the member that relayed the request, or -1 if there is none.</param>
     public void Send(
         DatagramKind kind,
         Hello hello,
@@ -73,12 +74,12 @@ internal sealed class HandshakeDatagrams(
         network.Send(datagram, to, key, way, echo);
     }
 
-    /// <summary>Says that this node knows no session of a datagram that came.</summary>
-    /// <param name="about">The datagram's header.</param>
-    /// <param name="secret">Which one seals it; null without any.</param>
-    /// <param name="to">Where it goes.</param>
-    /// <param name="key">The same as a number.</param>
-    /// <param name="echo">Member that relayed what this answers; -1 for none.</param>
+    /// <summary>Sends a Reset to report that this node does not know the session of a received datagram.</summary>
+    /// <param name="about">The header of the received datagram.</param>
+    /// <param name="secret">The secret that protects the Reset, or null if no secret is configured.</param>
+    /// <param name="to">The destination address.</param>
+    /// <param name="key">The destination address, encoded as a peer key.</param>
+    /// <param name="echo">The ID of the member that relayed the received datagram, or -1 if there is none.</param>
     public void SendReset(in DatagramHeader about, SecretKey? secret, SocketAddress to, ulong key, int echo)
     {
         Span<byte> reset = stackalloc byte[DatagramHeader.Size + Overhead];
@@ -87,7 +88,7 @@ internal sealed class HandshakeDatagrams(
         network.Send(reset, to, key, echo: echo);
     }
 
-    /// <summary>Seals a datagram with one of the secrets, or with a checksum where there are none.</summary>
+    /// <summary>Encrypts and authenticates a datagram with a secret, or appends a checksum if no secret is configured.</summary>
     public void Close(Span<byte> datagram, SecretKey? secret)
     {
         if (secret is null)
@@ -96,10 +97,10 @@ internal sealed class HandshakeDatagrams(
             _seal!.Close(datagram, secret);
     }
 
-    /// <summary>Checks and opens a datagram.</summary>
-    /// <param name="datagram">Opened in place.</param>
-    /// <param name="secret">The one that sealed it; null without any.</param>
-    /// <param name="payload">What is between header and trailer.</param>
+    /// <summary>Authenticates and decrypts a datagram.</summary>
+    /// <param name="datagram">The datagram, which is decrypted in place.</param>
+    /// <param name="secret">The secret that authenticated the datagram, or null if no secret is configured.</param>
+    /// <param name="payload">The bytes between the header and the trailer.</param>
     public DatagramError Open(Span<byte> datagram, out SecretKey? secret, out ReadOnlySpan<byte> payload)
     {
         secret = null;

@@ -1,4 +1,4 @@
-// KnownPeer.cs - who a link's peer is, as far as it has proved it. Under the link's lock, but for Agreed.
+// The lock of the owning link protects this class. Only the agreed member secret may be read without the lock.
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Datagrams;
@@ -6,10 +6,12 @@ using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <summary>Remembers what both sides said of themselves for the session, and under which secret.</summary>
-/// <param name="node">Who has the link.</param>
-/// <param name="key">The peer's address as a number.</param>
-/// <param name="remote">The peer's address.</param>
+/// <summary>
+/// Holds the authenticated identity of a link's peer: the handshake fields of both endpoints and the secret of the session.
+/// </summary>
+/// <param name="node">The local node.</param>
+/// <param name="key">The peer's address, encoded as a peer key.</param>
+/// <param name="remote">The peer's IP endpoint.</param>
 internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
 {
     private PeerIdentity? _identity;
@@ -19,52 +21,64 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
 
     public IPEndPoint Remote => remote;
 
-    /// <summary>The same for the socket.</summary>
+    /// <summary>Gets the peer's endpoint as a socket address.</summary>
     public SocketAddress Target { get; } = remote.Serialize();
 
-    /// <summary>Its number among the members; -1 for others.</summary>
+    /// <summary>Gets the peer's member ID, or -1 if the peer is not a cluster member.</summary>
     public int Member => node.Network.MemberOf(key);
 
-    /// <summary>The secret that the session agreed on, or that this side begins with; null for none.</summary>
+    /// <summary>
+    /// Gets or sets the secret of the session, or the secret that the next handshake tries first. Null means that no secret is
+    /// used.
+    /// </summary>
     public SecretKey? Secret { get; set; }
 
-    /// <summary>What this side said of itself for the session.</summary>
+    /// <summary>Gets the handshake fields that this node sent for the current session.</summary>
     public Hello Own { get; private set; }
 
-    /// <summary>What the peer said of itself for the session.</summary>
+    /// <summary>Gets the handshake fields that the peer sent for the current session.</summary>
     public Hello Said { get; private set; }
 
-    /// <summary>By which Akka knows it; null before the first session, and for nonsense.</summary>
+    /// <summary>
+    /// Gets the peer's transport address, or null if no session has been established or the peer sent an invalid address.
+    /// </summary>
     public Address? Address { get; private set; }
 
-    /// <summary>The same as others know it.</summary>
+    /// <summary>Gets the peer's address with the "akka." scheme prefix, as it appears in actor paths.</summary>
     public Address? AkkaAddress => Address?.WithProtocol("akka." + UdpTransport.Scheme);
 
-    /// <summary>The members' secret that the session agreed on, which the peer has too; null for none. Any thread.</summary>
+    /// <summary>Gets the member secret of the current session, or null if there is none. This property is thread-safe.</summary>
     public SecretKey? Agreed => _agreed;
 
     public bool IsClient => Secret is { IsClients: true };
 
-    /// <summary>Whether it is one of the members, so that sessions with it are always kept.</summary>
+    /// <summary>Gets whether the peer is a cluster member, in which case a session is always maintained.</summary>
     public bool IsKept => node.Settings.IsMember(Address, remote);
 
-    /// <summary>For people.</summary>
+    /// <summary>Gets a human-readable description of the peer for log messages.</summary>
     public string Name =>
         (IsClient ? $"client {Secret!.Owner.Name} at " : "")
         + (Address is { } address ? $"{address.Host}:{address.Port} ({remote})" : remote.ToString());
 
-    /// <summary>The secrets to begin with: the members', or the client's if the peer came with such a one.</summary>
+    /// <summary>
+    /// Gets the secrets to try in an outgoing handshake: the client's secrets if the peer authenticated as a client, and the
+    /// member secrets otherwise.
+    /// </summary>
     public IReadOnlyList<SecretKey>? OwnSecrets => IsClient && !IsKept ? Secret!.Owner.Keys : node.Settings.Ring?.Members;
 
-    /// <summary>Whether a secret is of the same owner as the one in use: another client's secret, or the members', proves nothing
-    /// here.</summary>
+    /// <summary>
+    /// Returns true if a secret has the same owner as the secret in use. A secret of any other owner does not authenticate this
+    /// peer.
+    /// </summary>
     public bool IsUnder(SecretKey? secret) => secret?.Owner == Secret?.Owner;
 
-    /// <summary>Whether a peer calls itself by the address that was asked for: Akka compares them letter by letter, and would
-    /// drop every message to another spelling.</summary>
+    /// <summary>
+    /// Returns true if the address that a peer advertises equals the requested address. Akka compares addresses literally and
+    /// drops messages that use a different spelling.
+    /// </summary>
     public static bool IsCalled(Address? peer, Address asked) => peer?.WithProtocol(asked.Protocol).Equals(asked) == true;
 
-    /// <summary>A session begins.</summary>
+    /// <summary>Records the handshake fields and the secret of a newly established session.</summary>
     public void OnSession(Candidate candidate)
     {
         (Own, Said, Secret) = (candidate.Own, candidate.Hello, candidate.Secret);
@@ -72,19 +86,20 @@ internal sealed class KnownPeer(UdpNode node, ulong key, IPEndPoint remote)
         Address = ActorPath.TryParseAddress(Said.Address, out var address) ? address : null;
     }
 
-    /// <summary>Lets actors know who it is.</summary>
+    /// <summary>Publishes the peer's identity so that actors can look it up.</summary>
     public void Introduce()
     {
         if (Address is null)
             return;
         _identity = new PeerIdentity(Address, Member, IsClient ? Secret!.Owner.Name : null)
         {
-            Version = Own.Versions.Negotiate(Said.Versions)!.Value, // a session begins only if the ranges overlap
+            // A session is established only if the version ranges overlap.
+            Version = Own.Versions.Negotiate(Said.Versions)!.Value,
         };
         node.Peers.Add(_identity);
     }
 
-    /// <summary>The session has ended.</summary>
+    /// <summary>Withdraws the peer's identity after the session has ended.</summary>
     public void Leave()
     {
         _agreed = null;

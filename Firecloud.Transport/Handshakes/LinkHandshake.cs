@@ -1,14 +1,17 @@
-// LinkHandshake.cs - how a link comes to a session: by its own question, or by the peer's. See Hello.cs for the messages.
-// Under the link's lock.
+// Establishes the session of a link, whichever endpoint initiates the handshake. Hello.cs describes the messages. The lock of the
+// owning link protects this class.
 //
-// WATCH    a Hello with another number than the session's says that the peer lost the session, but it may be an old one that
-//          somebody sends again. Ours ends only when a packet of the new session has proved it: Candidates.cs.
-//          Numbers of ended sessions are remembered for a while, so that late duplicates cost nothing.
-// RESET    is a hint, never a proof. All nodes seal it with one key, so whoever can forge addresses gets an authentic one about
-//          any session from any node (the oracle of RFC 9000, section 21.11). The peer itself is asked, by a Hello with a fresh
-//          number that names the session; ours ends only if its answer, which the secret seals, says that it has no such session.
-//          That costs no round trip more than the handshake that follows a reset anyway, and a peer needs no key that survives
-//          its restart (unlike RFC 9000's tokens, section 10.3).
+// A Hello with a new nonce suggests that the peer has lost the session, but the Hello may be a replay. The current session
+// therefore ends only when a packet of the new session is authenticated (see CandidateSessions). The nonces of recently ended
+// sessions are remembered so that late duplicates can be ignored cheaply.
+//
+// A Reset is only a hint. All nodes authenticate Resets with the same key, so an attacker who can spoof addresses can obtain a
+// valid Reset for any session from any node (the stateless reset oracle of RFC 9000, section 21.11). After a Reset, this node
+// sends a Hello with a fresh nonce and the session token. The session ends only if the authenticated response states that the
+// peer does not have the session.
+//
+// This check adds no round trip, because a handshake follows a Reset anyway. Unlike the stateless reset tokens of RFC 9000,
+// section 10.3, the check needs no key that survives a restart.
 using Akka.Actor;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
@@ -19,34 +22,38 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <summary>Agrees with the peer on a session, and finds out whether it still has it.</summary>
-/// <param name="node">Who speaks.</param>
-/// <param name="link">Gets the datagrams of candidates.</param>
-/// <param name="sessions">Gets what was agreed on.</param>
-/// <param name="peer">Who is spoken to.</param>
-/// <param name="nowUs">The time, microseconds.</param>
+/// <summary>Performs the handshake with a peer, and verifies whether the peer still has the current session.</summary>
+/// <param name="node">The local node.</param>
+/// <param name="link">The link that receives the datagrams of candidate sessions.</param>
+/// <param name="sessions">The session manager of the link, which starts the negotiated session.</param>
+/// <param name="peer">The remote peer.</param>
+/// <param name="nowUs">The current time in microseconds.</param>
 internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions sessions, KnownPeer peer, long nowUs)
 {
     private const int RememberedNumbers = 16;
 
     private readonly Queue<ulong> _oldNumbers = new();
-    private Attempt? _attempt; // our own question that has no answer yet
+    private Attempt? _attempt; // The outgoing handshake that is waiting for a response, or null.
     private long _hurriedAtUs;
     private long _mayAskAtUs;
 
-    /// <summary>What the peer asked for and has not proved yet.</summary>
+    /// <summary>Gets the sessions that the peer has requested but not yet confirmed.</summary>
     public Candidates Candidates { get; } = new(node, link);
 
-    /// <summary>Since when there is neither a session nor a question, microseconds.</summary>
+    /// <summary>
+    /// Gets the time since which the link has had neither a session nor an outgoing handshake, in microseconds.
+    /// </summary>
     public long IdleSinceUs { get; private set; } = nowUs;
 
-    /// <summary>Whether a question of ours is under way.</summary>
+    /// <summary>Gets whether an outgoing handshake is in progress.</summary>
     public bool IsAsking => _attempt is not null;
 
-    /// <summary>When <see cref="OnTimer"/> must run, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time at which <see cref="OnTimer"/> must be called, in microseconds, or long.MaxValue if no timer is needed.
+    /// </summary>
     public long DeadlineUs => _attempt?.NextAtUs ?? long.MaxValue;
 
-    /// <summary>Asks for a session, or goes on asking.</summary>
+    /// <summary>Starts an outgoing handshake, or extends the deadline of the handshake in progress.</summary>
     public void Start(long nowUs)
     {
         if (_attempt is { } attempt)
@@ -55,12 +62,12 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             Ask(about: 0, nowUs);
     }
 
-    /// <summary>A Hello whose cookie proves its source.</summary>
-    /// <param name="hello">What it says.</param>
-    /// <param name="secret">The one that sealed it; its answer is sealed with the same.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="via">Member that relayed it; -1 if it came directly.</param>
-    /// <returns>Whether it was answered.</returns>
+    /// <summary>Processes a Hello whose source address has been validated by its cookie.</summary>
+    /// <param name="hello">The peer's handshake fields.</param>
+    /// <param name="secret">The secret that authenticated the Hello. The response uses the same secret.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="via">The ID of the member that relayed the Hello, or -1 if the Hello arrived directly.</param>
+    /// <returns>True if a HelloAck was sent.</returns>
     public bool OnHello(in Hello hello, SecretKey? secret, long nowUs, int via)
     {
         if (_oldNumbers.Contains(hello.Number) || !MayAgree(hello, secret))
@@ -72,11 +79,11 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         return true;
     }
 
-    /// <summary>The peer agreed to our Hello, or answers what it was asked about the session.</summary>
-    /// <param name="hello">Its answer.</param>
-    /// <param name="secret">The one that sealed it.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Whether it was an answer to us.</returns>
+    /// <summary>Processes a HelloAck, which either confirms the current session or establishes a new session.</summary>
+    /// <param name="hello">The peer's handshake fields.</param>
+    /// <param name="secret">The secret that authenticated the HelloAck.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>True if the HelloAck is a valid response to the outgoing handshake.</returns>
     public bool OnHelloAck(in Hello hello, SecretKey? secret, long nowUs)
     {
         if (_attempt is not { } attempt || hello.Echo != attempt.Own.Number || _oldNumbers.Contains(hello.Number))
@@ -90,7 +97,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         }
         else if (Candidates.Make(hello, attempt.Own, attempt.Pair, secret, nowUs) is { } next)
         {
-            // The session that the peer has not any more ends, and the next one begins.
+            // The peer does not have the current session, so replace that session with the new session.
             _attempt = null;
             sessions.End(reconnect: false, nowUs);
             attempt.Dispose();
@@ -100,7 +107,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         return true;
     }
 
-    /// <summary>The peer wants our Hello again, with its cookie.</summary>
+    /// <summary>Processes a Retry by resending the Hello with the peer's cookie.</summary>
     public void OnRetry(in Hello hello, SecretKey? secret)
     {
         if (_attempt is not { } attempt || hello.Echo != attempt.Own.Number)
@@ -121,16 +128,21 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
             EndAttempt(nowUs);
     }
 
-    /// <summary>The peer, or somebody in its name, knows nothing of our session: it is asked itself.</summary>
+    /// <summary>
+    /// Processes a Reset. Because a Reset can be spoofed, this method starts a handshake to verify the session instead of ending
+    /// it.
+    /// </summary>
     public void OnReset(Session session, long nowUs)
     {
         if (!IsAsking && nowUs >= _mayAskAtUs)
             Ask(session.Token, nowUs);
     }
 
-    /// <summary>Data came whose token we don't know yet. If our handshake is under way, it is asked again at once instead of
-    /// denying the session; not too often, as whoever sent the data proved nothing.</summary>
-    /// <returns>Whether a handshake is under way.</returns>
+    /// <summary>
+    /// Retransmits the pending Hello early, because a Data packet with an unknown token suggests that the HelloAck was lost.
+    /// Retransmissions are rate-limited because that packet is unauthenticated.
+    /// </summary>
+    /// <returns>True if an outgoing handshake is in progress.</returns>
     public bool Hurry(long nowUs)
     {
         if (_attempt is not { } attempt)
@@ -142,8 +154,8 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         return true;
     }
 
-    /// <summary>Asks again, or gives up.</summary>
-    /// <returns>Whether it has given up just now.</returns>
+    /// <summary>Retransmits the Hello if it is due, or abandons the handshake after its deadline.</summary>
+    /// <returns>True if this call abandoned the handshake.</returns>
     public bool OnTimer(long nowUs)
     {
         if (_attempt is not { } attempt || nowUs < attempt.NextAtUs)
@@ -152,28 +164,30 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         {
             attempt.NextAtUs = nowUs + (nowUs < attempt.UntilUs ? node.Settings.InitialProbeUs : node.Settings.MaxProbeUs);
             TryNextSecret(attempt);
-            Send(attempt, SentWay.All); // it was asked before, without an answer
+            Send(attempt, SentWay.All); // Try every path, because the previous Hello received no response.
             return false;
         }
         EndAttempt(nowUs);
         return true;
     }
 
-    /// <summary>Neither its question nor the peer's leads to a session any more.</summary>
+    /// <summary>Abandons the outgoing handshake and discards all candidate sessions.</summary>
     public void Abandon(long nowUs)
     {
         Candidates.DropAll();
         EndAttempt(nowUs);
     }
 
-    /// <summary>A session begins: there is nothing left to ask.</summary>
+    /// <summary>Completes the handshake when a candidate becomes the established session.</summary>
     public void OnSession(Candidate candidate, long nowUs)
     {
         Candidates.Choose(candidate);
         EndAttempt(nowUs);
     }
 
-    /// <summary>The session has ended: there is nothing left to ask about it.</summary>
+    /// <summary>
+    /// Records the peer's nonce of the ended session, and cancels any handshake that was verifying that session.
+    /// </summary>
     public void OnSessionEnded(long nowUs)
     {
         IdleSinceUs = nowUs;
@@ -212,7 +226,7 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         (_attempt, IdleSinceUs) = (null, nowUs);
     }
 
-    // The peer may have another one of our secrets only, while they are being changed.
+    // During a secret rotation the peer may have only one of the local secrets, so each retransmission tries the next secret.
     private void TryNextSecret(Attempt attempt)
     {
         if (peer.OwnSecrets is not { Count: > 1 } secrets)
@@ -244,14 +258,16 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
 
     private Candidate? NewCandidate(in Hello hello, SecretKey? secret, long nowUs)
     {
-        // While we ask ourselves, both sides shall come to the same session, whichever question is answered first.
+        // If both endpoints start a handshake concurrently, reuse the local nonce and key pair so that both handshakes derive the
+        // same session.
         if (_attempt is { } attempt)
             return Candidates.Make(hello, attempt.Own, attempt.Pair, secret, nowUs);
         using var pair = secret is null ? null : new KeyPair();
         return Candidates.Make(hello, node.Handshakes.Introduce(RandomId.Draw(), pair), pair, secret, nowUs);
     }
 
-    // Whether a peer may agree on a session under a secret: clients may not pose as members, and nobody as another.
+    // Returns true if the peer may establish a session with this secret. A client must not impersonate a member, and no peer may
+    // impersonate another peer.
     private bool MayAgree(in Hello hello, SecretKey? secret)
     {
         var address = ActorPath.TryParseAddress(hello.Address, out var parsed) ? parsed : null;
@@ -262,12 +278,13 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         if (isItself && isFree && !node.Settings.IsMember(address, peer.Remote))
             return true;
         node.Refusals.CountMessage(
-            $"{peer.Remote} calls itself {address} and proved only {secret?.Owner.Name ?? "nothing"}'s secret"
+            $"{peer.Remote} is not authorized to use the address {address} (authenticated as: {secret?.Owner.Name ?? "none"})"
         );
         return false;
     }
 
-    // Whether an answer is of the peer that was asked, and not of another node to which somebody sent the question on.
+    // Returns true if the response comes from the intended peer, rather than from another node to which an attacker forwarded the
+    // Hello.
     private bool IsWhoWeAsked(in Hello hello, long nowUs)
     {
         if (sessions.Current is not null)
@@ -277,8 +294,9 @@ internal sealed class LinkHandshake(UdpNode node, PeerLink link, LinkSessions se
         {
             if (sessions.Openings.AskFor(address))
                 return true;
-            sessions.Openings.FaultAll($"it calls itself {address?.ToString() ?? "nothing"}; use that very address");
-            // Nobody asks any more: its next answer would be taken for that of a peer whose name does not matter.
+            sessions.Openings.FaultAll($"the peer advertises the address {address?.ToString() ?? "(invalid)"}; use exactly that address");
+            // End the handshake because no association is pending. Otherwise, the next response would be accepted without an
+            // address check.
             if (!peer.IsKept)
                 EndAttempt(nowUs);
             return false;

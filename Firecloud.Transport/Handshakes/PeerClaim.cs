@@ -1,24 +1,24 @@
-// PeerClaim.cs - whether a peer is who its handshake says it is. That it receives at the address it sends from is proved by the
-// cookie, that it has the secret by the seal; here: that the name by which Akka will know it, and answer it, is the name of that
-// very address.
+// Validates the Akka address that a peer claims in its handshake. The cookie proves that the peer receives datagrams at its
+// source address, and authentication proves that the peer has the secret. This class checks that the claimed address, to which
+// Akka sends replies, refers to that source address.
 using System.Net;
 using Akka.Actor;
 using Firecloud.Transport.Routing;
 
 namespace Firecloud.Transport.Handshakes;
 
-/// <param name="settings">Who the members are.</param>
-/// <param name="members">Where they are; null where this node is none.</param>
+/// <param name="settings">The transport settings, which list the cluster members.</param>
+/// <param name="members">The resolved member addresses, or null if this node is not a cluster member.</param>
 internal sealed class PeerClaim(UdpSettings settings, Members? members)
 {
     private const long LookUpIntervalUs = 500_000;
 
     private long _lookUpAtUs;
 
-    /// <summary>Whether an address may be that of a peer.</summary>
-    /// <param name="claimed">What the peer calls itself; null for nonsense.</param>
-    /// <param name="from">Where it sends from.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Returns true if a peer at the given source address may use the claimed Akka address.</summary>
+    /// <param name="claimed">The Akka address that the peer claims, or null if the address could not be parsed.</param>
+    /// <param name="from">The source address of the peer's datagrams.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public bool Fits(Address? claimed, IPEndPoint from, long nowUs)
     {
         if (claimed?.Host is not { Length: > 0 } host || claimed.Port != from.Port)
@@ -31,12 +31,13 @@ internal sealed class PeerClaim(UdpSettings settings, Members? members)
             if (settings.Members[i] == $"{host}:{claimed.Port}")
                 member = i;
         }
-        // Who is no member comes by a name that only it knows: it harms nobody but itself when that is somebody else's.
+        // The host name of a non-member is not verified. A peer that claims a wrong name only harms itself.
         if (member < 0 || members is null)
             return true;
         if (members.TryGet(member, out var known, out _, out _) && known.Equals(from))
             return true;
-        // It may have moved, or its name is not looked up yet: it asks again, and then the name is.
+        // The member's address may have changed or may not be resolved yet. Resolve the name now so that a retransmitted Hello
+        // can succeed.
         if (nowUs >= _lookUpAtUs)
         {
             _lookUpAtUs = nowUs + LookUpIntervalUs;

@@ -1,5 +1,5 @@
-// BlockingActorMailbox.cs - for an actor of the lane that may wait for a disk. The lane hands it only the messages that it has
-// called quick; at the first other one the actor moves to the thread pool. Their order stays as it is.
+// A mailbox for actors on the inline dispatcher that may block on disk I/O. Only messages that the actor has declared
+// non-blocking run inline. At the first other message, the actor moves to the thread pool. Message order is preserved.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
@@ -8,18 +8,23 @@ using Akka.Dispatch.MessageQueues;
 
 namespace Firecloud.Transport.Lanes;
 
-/// <summary>Keeps what may block away from the thread that receives.</summary>
-/// <remarks>Akka makes it by its name in akka.conf.</remarks>
+/// <summary>A mailbox type that keeps potentially blocking messages off the receive thread.</summary>
+/// <remarks>Akka instantiates this type by the name configured in akka.conf.</remarks>
 internal sealed class BlockingActorMailbox(Settings settings, Config config)
     : MailboxType(settings, config),
         IProducesMessageQueue<BlockingActorQueue>
 {
-    /// <summary>Akka's name of it.</summary>
+    /// <summary>The ID of this mailbox type in the Akka configuration.</summary>
     public const string Id = "akka.actor.firecloud-blocking-mailbox";
 
-    /// <summary>Says which messages an actor handles without waiting; none until then. Other mailboxes ignore it.</summary>
-    /// <param name="actor">The actor's own context.</param>
-    /// <param name="isQuick">Called on any thread; must not throw.</param>
+    /// <summary>
+    /// Sets the predicate that identifies the messages an actor handles without blocking. By default, every message is assumed to
+    /// block. The call has no effect if the actor uses another mailbox type.
+    /// </summary>
+    /// <param name="actor">The context of the calling actor.</param>
+    /// <param name="isQuick">
+    /// A predicate that returns true for non-blocking messages. The predicate may be called on any thread and must not throw.
+    /// </param>
     public static void SetQuick(IActorContext actor, Predicate<object> isQuick)
     {
         if (((ActorCell)actor).Mailbox?.MessageQueue is BlockingActorQueue queue)
@@ -29,13 +34,15 @@ internal sealed class BlockingActorMailbox(Settings settings, Config config)
     public override IMessageQueue Create(IActorRef owner, ActorSystem system) => new BlockingActorQueue();
 }
 
-/// <summary>Looks empty to a lane while its next message is not quick; Akka then schedules the actor again.</summary>
+/// <summary>
+/// A message queue that appears empty to an inline thread while its next message may block, so that Akka reschedules the actor.
+/// </summary>
 internal sealed class BlockingActorQueue : IMessageQueue, IUnboundedMessageQueueSemantics
 {
     private readonly ConcurrentQueue<Envelope> _queue = new();
 
-    // Taken out to be looked at, by who has scheduled or runs the actor. After a TryPeek the queue would keep all its messages
-    // from the garbage collector, and grow.
+    // The next message, which the thread that schedules or runs the actor dequeues for inspection. TryPeek is avoided because it
+    // makes ConcurrentQueue retain references to dequeued messages and grow.
     private Envelope _next;
     private volatile bool _hasNext;
 

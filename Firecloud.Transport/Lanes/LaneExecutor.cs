@@ -3,8 +3,10 @@ using Akka.Dispatch;
 
 namespace Firecloud.Transport.Lanes;
 
-/// <summary>Runs actors on the thread that received something for them, else on the thread pool.</summary>
-/// <remarks>Akka makes it by its name in akka.conf.</remarks>
+/// <summary>
+/// Configures an executor that runs an actor inline on the thread that received its message, and otherwise on the thread pool.
+/// </summary>
+/// <remarks>Akka instantiates this type by the name configured in akka.conf.</remarks>
 public sealed class LaneExecutorConfigurator(Config config, IDispatcherPrerequisites prerequisites)
     : ExecutorServiceConfigurator(config, prerequisites)
 {

@@ -1,19 +1,23 @@
-// ReceiveLane.cs - actors that run on the thread that receives datagrams. What a pass of that thread brought for them they handle
-// at its end, and what they then send leaves together with the acknowledgements: no other thread is woken on the way from a
-// question to its answer.
+// Runs actors inline on the receive thread. At the end of each iteration of the receive loop, the actors process the messages
+// received in that iteration, and their responses are sent together with the acknowledgements. No other thread is woken between a
+// request and its response.
 //
-// THREADS  each lane is one thread's. An actor that hears from within the process runs on the thread pool; that thread is a lane
-//          meanwhile, for the actors that it tells something.
+// Each queue belongs to one thread. An actor that receives a message from within the process runs on the thread pool. While that
+// actor runs, the pool thread has its own queue for the actors to which the actor sends messages.
 using System.Diagnostics;
 using Akka.Dispatch;
 using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Lanes;
 
-/// <summary>The work of one pass.</summary>
+/// <summary>
+/// A per-thread queue of actor work and deferred sends, which is drained at the end of a receive loop iteration.
+/// </summary>
 internal sealed class ReceiveLane
 {
-    /// <summary>How long the thread may be away from its datagrams; the thread pool takes what is left.</summary>
+    /// <summary>
+    /// The maximum time that the thread spends on inline work per iteration. The remaining work moves to the thread pool.
+    /// </summary>
     public static readonly TimeSpan Most = TimeSpan.FromMilliseconds(1);
 
     [ThreadStatic]
@@ -25,17 +29,17 @@ internal sealed class ReceiveLane
     private readonly Queue<IRunnable> _work = new();
     private readonly List<SendPump> _pumps = [];
 
-    /// <summary>For tests: another time than <see cref="Most"/>.</summary>
+    /// <summary>Gets the time limit for inline work. Tests use this property to override <see cref="Most"/>.</summary>
     public TimeSpan Limit { get; init; } = Most;
 
-    /// <summary>The calling thread has other work waiting, and must not be held up.</summary>
+    /// <summary>Gets whether the calling thread runs actors inline and therefore must not block.</summary>
     public static bool IsHere => _current is not null;
 
-    /// <summary>The calling thread is one that receives, from now on.</summary>
+    /// <summary>Binds this queue to the calling receive thread.</summary>
     public void Enter() => _current = this;
 
-    /// <summary>Keeps work for the end of the pass.</summary>
-    /// <returns>False on any other thread.</returns>
+    /// <summary>Queues work to run at the end of the calling thread's current iteration.</summary>
+    /// <returns>False if the calling thread has no inline work queue.</returns>
     public static bool TryAdd(IRunnable work)
     {
         if (_current is not { } lane)
@@ -44,21 +48,22 @@ internal sealed class ReceiveLane
         return true;
     }
 
-    /// <summary>Runs work on the thread pool, as a pass of its own.</summary>
+    /// <summary>Runs work on the thread pool with an inline work queue for any work that it triggers.</summary>
     public static void BeginOnPool(IRunnable work) => ThreadPool.UnsafeQueueUserWorkItem(RunOnPool, work, preferLocal: false);
 
-    /// <summary>Sends at the end of the pass.</summary>
-    /// <returns>False on any other thread.</returns>
+    /// <summary>Defers a send until the end of the current receive loop iteration.</summary>
+    /// <returns>False if the calling thread is not a receive thread.</returns>
     public static bool TryDefer(SendPump pump)
     {
-        if (_current is not { } lane || lane == _ofPool) // that one has no acknowledgements to send along
+        // A pool thread has no acknowledgements to combine with the send.
+        if (_current is not { } lane || lane == _ofPool)
             return false;
         if (!lane._pumps.Contains(pump))
             lane._pumps.Add(pump);
         return true;
     }
 
-    /// <summary>Ends the pass.</summary>
+    /// <summary>Runs the queued work and then the deferred sends.</summary>
     public void Run()
     {
         var began = _work.Count == 0 ? 0 : Stopwatch.GetTimestamp();
@@ -71,7 +76,7 @@ internal sealed class ReceiveLane
         for (var i = 0; i < _pumps.Count; i++)
             _pumps[i].RequestNow(inline: true);
         _pumps.Clear();
-        HandOver(); // sending may have ended a session, and its actors are told
+        HandOver(); // Sending may have ended a session and queued notifications for its actors.
     }
 
     private static void RunOnPool(IRunnable work)

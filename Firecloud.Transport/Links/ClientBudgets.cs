@@ -1,37 +1,47 @@
-// ClientBudgets.cs - what clients may hold of a node's memory, and how often they may ask for sessions. All clients share one
-// limit in bytes. While it is not reached, nobody is asked how much it holds. When it is, who holds more than its share gets no
-// more: a share is the limit divided by the groups, and a group is what one client (by its secret) has at one address. So whoever
-// fills the memory harms itself alone; all together hold twice the limit at most, each its share while another one holds all.
+// Limits the memory that clients use on a node and the rate of their handshakes.
 //
-// WATCH    counters, no locks: messages are written by any thread.
+// All clients share one byte limit. Below the limit, every allocation succeeds. Above the limit, an allocation fails if the
+// client group exceeds its fair share, which is the limit divided by the number of groups. A group consists of the links of one
+// client secret at one IP address. A client that exhausts the memory therefore affects only itself. The total can reach twice the
+// limit, when one group holds the whole limit and every other group holds its share.
+//
+// The byte counters are lock-free because any thread can write messages.
 using System.Collections.Concurrent;
 using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>What one client has at one address.</summary>
-/// <param name="owner">Which client.</param>
-/// <param name="host">Its IPv4 address.</param>
+/// <summary>Tracks the resource usage of one client at one IP address.</summary>
+/// <param name="owner">The client, as identified by its secret.</param>
+/// <param name="host">The IPv4 address of the client.</param>
 internal sealed class ClientGroup(KeyOwner owner, uint host)
 {
-    /// <summary>Handshakes per second; each may cost the receiving thread a key agreement.</summary>
+    /// <summary>
+    /// The maximum number of handshakes per second. Each handshake may cost the receive thread a key agreement.
+    /// </summary>
     private const int HandshakesPerSecond = 100;
 
     private long _bytes;
-    private long _handshakes; // left, in millionths; the receiving thread's
+    // The token bucket balance in millionths of a handshake. Only the receive thread uses this field.
+    private long _handshakes;
     private long _filledAtUs = long.MinValue;
 
     public KeyOwner Owner => owner;
 
     public uint Host => host;
 
-    /// <summary>Links that belong to it; the receiving thread's and those that forget links.</summary>
+    /// <summary>
+    /// The number of links in this group. The receive thread and the threads that remove links update the field atomically.
+    /// </summary>
     public int Links;
 
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Takes one of the handshakes that are left: a second's worth at once.</summary>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>
+    /// Takes one token from the handshake rate limiter, which allows a burst of one second's quota. Returns false if no token is
+    /// available.
+    /// </summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public bool MayHandshake(long nowUs)
     {
         const long One = 1_000_000;
@@ -44,45 +54,47 @@ internal sealed class ClientGroup(KeyOwner owner, uint host)
         return true;
     }
 
-    /// <returns>What it holds now.</returns>
+    /// <returns>The number of bytes that the group holds after the addition.</returns>
     internal long Add(long bytes) => Interlocked.Add(ref _bytes, bytes);
 }
 
-/// <summary>The bytes of one session, or part of it.</summary>
+/// <summary>Accounts for the memory that a session uses.</summary>
 internal interface IByteAccount
 {
-    /// <summary>Takes bytes.</summary>
-    /// <returns>False when they are not to be had: then nothing was taken.</returns>
+    /// <summary>Reserves bytes from the memory budget.</summary>
+    /// <returns>False if the budget is exhausted, in which case nothing is reserved.</returns>
     bool TryTake(long bytes);
 
     void Give(long bytes);
 }
 
-/// <summary>The limit that all clients share.</summary>
-/// <param name="limitBytes">Bytes.</param>
+/// <summary>Enforces the memory limit that all clients share.</summary>
+/// <param name="limitBytes">The shared limit in bytes.</param>
 internal sealed class ClientBudgets(long limitBytes)
 {
-    /// <summary>What a session takes by itself: keys, windows, tables.</summary>
+    /// <summary>The fixed number of bytes charged per session for its keys, windows and tables.</summary>
     public const long SessionBytes = 64 * 1024;
 
-    /// <summary>What an association takes by itself, above all in Akka's actors for it.</summary>
+    /// <summary>The fixed number of bytes charged per association, mainly for its Akka.Remote actors.</summary>
     public const long AssociationBytes = 64 * 1024;
 
     private readonly ConcurrentDictionary<(KeyOwner Owner, uint Host), ClientGroup> _groups = new();
     private long _bytes;
 
-    /// <summary>Bytes that clients hold.</summary>
+    /// <summary>Gets the total number of bytes that clients have reserved.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>The group of a client at an address, made if there is none.</summary>
+    /// <summary>Returns the group of a client at an IP address, and creates the group if necessary.</summary>
     public ClientGroup GroupOf(KeyOwner owner, uint host) =>
         _groups.GetOrAdd((owner, host), key => new ClientGroup(key.Owner, key.Host));
 
-    /// <summary>Whether a group may begin something new.</summary>
+    /// <summary>Returns true if a group could currently reserve the given number of bytes.</summary>
     public bool HasRoomFor(ClientGroup group, long bytes) => Bytes + bytes <= limitBytes || group.Bytes + bytes <= ShareBytes;
 
-    /// <summary>Takes bytes for a group.</summary>
-    /// <returns>False when the limit is reached and the group holds more than its share: then nothing was taken.</returns>
+    /// <summary>Reserves bytes for a client group.</summary>
+    /// <returns>
+    /// False if both the shared limit and the group's fair share would be exceeded, in which case nothing is reserved.
+    /// </returns>
     public bool TryTake(ClientGroup group, long bytes)
     {
         var (all, mine) = (Interlocked.Add(ref _bytes, bytes), group.Add(bytes));
@@ -98,15 +110,18 @@ internal sealed class ClientBudgets(long limitBytes)
         Interlocked.Add(ref _bytes, -bytes);
     }
 
-    /// <summary>The group with the most links: first the client that has most, then its address that has most.</summary>
-    /// <returns>Null without any.</returns>
+    /// <summary>Finds the client with the most links, and returns that client's group with the most links.</summary>
+    /// <returns>The group, or null if no client has a link.</returns>
     public ClientGroup? Greediest()
     {
         var clients = _groups.Values.Where(g => g.Links > 0).GroupBy(g => g.Owner).MaxBy(c => c.Sum(g => g.Links));
         return clients?.MaxBy(g => g.Links);
     }
 
-    /// <summary>Forgets groups that have nothing left, so that a client's old addresses take no room and no share.</summary>
+    /// <summary>
+    /// Removes the groups that have no links and no reserved bytes, so that unused addresses neither occupy memory nor reduce the
+    /// fair share.
+    /// </summary>
     public void Tidy()
     {
         foreach (var (key, group) in _groups)
@@ -119,18 +134,18 @@ internal sealed class ClientBudgets(long limitBytes)
     private long ShareBytes => limitBytes / Math.Max(1, _groups.Count);
 }
 
-/// <summary>What one session of a client holds. Ends with it, whatever was not given back.</summary>
-/// <param name="budgets">Where it is taken from.</param>
-/// <param name="group">Whose it is.</param>
+/// <summary>Tracks the bytes reserved by one client session. Closing the account releases all remaining bytes.</summary>
+/// <param name="budgets">The shared budget from which the bytes are reserved.</param>
+/// <param name="group">The client group that is charged.</param>
 internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : IByteAccount
 {
-    private readonly Lock _gate = new(); // between the session's end and a late writer: nobody else takes it at the same time
+    private readonly Lock _gate = new(); // Only contended when a late writer races with the end of the session.
     private long _takenBytes;
     private bool _closed;
 
     public long TakenBytes => Interlocked.Read(ref _takenBytes);
 
-    /// <summary>Set when bytes were refused: the session must end.</summary>
+    /// <summary>Gets whether a reservation was rejected, in which case the session must be closed.</summary>
     public bool IsExceeded { get; private set; }
 
     public bool TryTake(long bytes)
@@ -160,7 +175,7 @@ internal sealed class ClientAccount(ClientBudgets budgets, ClientGroup group) : 
         }
     }
 
-    /// <summary>Gives everything back; nothing can be taken afterwards.</summary>
+    /// <summary>Releases all reserved bytes and rejects further reservations.</summary>
     public void Close()
     {
         lock (_gate)

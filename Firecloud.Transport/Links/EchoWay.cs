@@ -1,29 +1,30 @@
-// EchoWay.cs - the way back while a cut is fresh. Of a member that is believed to reach us directly something comes by a relay:
-// its own datagrams are lost, and perhaps ours to it too. Until the probes tell, what is small goes back over that relay as well.
+// Selects a relay for replies immediately after a link failure. If a relayed datagram arrives from a member whose direct link
+// appears to be up, that link has probably failed, possibly in both directions. Until the link probes detect the failure, small
+// datagrams to the member are also sent through the same relay.
 namespace Firecloud.Transport.Links;
 
 internal struct EchoWay()
 {
-    /// <summary>Longest datagram that is sent twice, bytes.</summary>
+    /// <summary>The maximum size, in bytes, of a datagram that is duplicated through the relay.</summary>
     private const int LongestBytes = 1_200;
 
-    /// <summary>For how long after something came by the relay, microseconds.</summary>
+    /// <summary>The time for which a relay is used after a datagram arrived through it, in microseconds.</summary>
     private const long LastsUs = 100_000;
 
     private long _untilUs = long.MinValue;
     private int _relay = -1;
 
-    /// <summary>A new datagram came by way of a relay.</summary>
-    /// <param name="via">The relay.</param>
-    /// <param name="heard">Whether who sent it is believed to reach us directly.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Records that a new datagram arrived through a relay.</summary>
+    /// <param name="via">The member ID of the relay.</param>
+    /// <param name="heard">True if the direct link from the sender is currently considered up.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnRelayed(int via, bool heard, long nowUs)
     {
         if (heard)
             (_relay, _untilUs) = (via, nowUs + LastsUs);
     }
 
-    /// <summary>The relay over which a datagram goes back too.</summary>
-    /// <returns>-1 for none.</returns>
+    /// <summary>Returns the relay through which a copy of an outgoing datagram should be sent.</summary>
+    /// <returns>The member ID of the relay, or -1 if no copy is needed.</returns>
     public readonly int For(int length, long nowUs) => length <= LongestBytes && nowUs < _untilUs ? _relay : -1;
 }

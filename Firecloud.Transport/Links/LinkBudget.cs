@@ -1,13 +1,17 @@
-// LinkBudget.cs - what a link to a client has of the clients' shared memory: which group pays, and the account of the session.
+// Connects a client's link to the shared client memory budget. This class holds the client group that is charged and the account
+// of the current session.
 namespace Firecloud.Transport.Links;
 
-/// <param name="budgets">Where it is taken from; null without secrets, where clients can't be told apart.</param>
+/// <param name="budgets">The shared client budget, or null if no secrets are configured and clients cannot be identified.</param>
 internal sealed class LinkBudget(ClientBudgets? budgets)
 {
     private ClientGroup? _group;
     private ClientAccount? _account;
 
-    /// <summary>Who pays; null for who is no client. The receiving thread's, and whoever forgets the link.</summary>
+    /// <summary>
+    /// Gets or sets the client group that is charged, or null if the peer is not a client. The receive thread and the thread that
+    /// removes the link set this property.
+    /// </summary>
     public ClientGroup? Group
     {
         get => _group;
@@ -21,16 +25,16 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
         }
     }
 
-    /// <summary>That of the session; null for who is no client.</summary>
+    /// <summary>Gets the memory account of the current session, or null if the peer is not a client.</summary>
     public IByteAccount? Account => _account;
 
-    /// <summary>Bytes that the session holds; 0 for who is no client.</summary>
+    /// <summary>Gets the number of bytes that the session has reserved, or 0 if the peer is not a client.</summary>
     public long HeldBytes => Volatile.Read(ref _account)?.TakenBytes ?? 0;
 
-    /// <summary>Whether the session was refused bytes, and must end.</summary>
+    /// <summary>Gets whether the session exceeded its memory budget and must be closed.</summary>
     public bool IsExceeded => Volatile.Read(ref _account) is { IsExceeded: true };
 
-    /// <summary>A session begins.</summary>
+    /// <summary>Opens the memory account for a new session if the peer is a client.</summary>
     public void Open(bool isClient)
     {
         Close();
@@ -40,7 +44,7 @@ internal sealed class LinkBudget(ClientBudgets? budgets)
         _account.TryTake(ClientBudgets.SessionBytes);
     }
 
-    /// <summary>It has ended, and gave back what it held.</summary>
+    /// <summary>Closes the account of the ended session and releases its bytes.</summary>
     public void Close()
     {
         _account?.Close();

@@ -1,5 +1,5 @@
-// LinkFaults.cs - faults injected between sessions and socket, for tests: loss, delay, duplicates, reordering, per peer and
-// direction, repeatable from a seed as far as the threads' order is.
+// Injects network faults between the sessions and the socket for tests: loss, delay, duplication and reordering, per peer and
+// direction. The faults are reproducible from a seed, apart from the effects of thread scheduling.
 using System.Net;
 using Firecloud.Transport.Sockets;
 
@@ -17,7 +17,9 @@ internal sealed class LinkFaults(int seed)
 
     public bool Any => _any;
 
-    /// <summary>When the next delayed datagram is due, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time at which the next delayed datagram is due, in microseconds, or long.MaxValue if there is none.
+    /// </summary>
     public long NextDueUs
     {
         get
@@ -43,19 +45,19 @@ internal sealed class LinkFaults(int seed)
         }
     }
 
-    /// <summary>Whether a datagram from a peer is to be dropped.</summary>
+    /// <summary>Returns true if a datagram received from a peer should be dropped.</summary>
     public bool DropsIncoming(ulong peer)
     {
         lock (_gate)
             return _faults.TryGetValue(peer, out var fault) && Hits(fault.DropIn);
     }
 
-    /// <summary>Lets the faults happen to a datagram that leaves.</summary>
-    /// <param name="peer">Who it is for.</param>
-    /// <param name="datagram">Copied if it is delayed.</param>
-    /// <param name="to">Where it goes.</param>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <returns>How many times it is to be sent now.</returns>
+    /// <summary>Applies the configured faults to an outgoing datagram.</summary>
+    /// <param name="peer">The peer key of the recipient.</param>
+    /// <param name="datagram">The datagram, which is copied if it is delayed.</param>
+    /// <param name="to">The destination address.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>The number of copies to send immediately.</returns>
     public int Leaving(ulong peer, ReadOnlySpan<byte> datagram, SocketAddress to, long nowUs)
     {
         lock (_gate)
@@ -81,7 +83,7 @@ internal sealed class LinkFaults(int seed)
         }
     }
 
-    /// <summary>Sends what is due.</summary>
+    /// <summary>Sends the delayed datagrams that are due.</summary>
     public void Flush(UdpSocket socket, long nowUs)
     {
         if (!_any)

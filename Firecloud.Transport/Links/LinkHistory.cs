@@ -3,7 +3,7 @@ using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Counts of all sessions that a link has had. Under the link's lock.</summary>
+/// <summary>Accumulates the counters of all sessions of a link. The lock of the owning link protects this class.</summary>
 internal sealed class LinkHistory
 {
     private readonly SessionCounters _past = new();
@@ -13,11 +13,11 @@ internal sealed class LinkHistory
 
     public void OnSessionEnded(Session session) => _past.Add(session.Counters);
 
-    /// <summary>All numbers of a peer, but for its route.</summary>
-    /// <param name="peer">Whose.</param>
-    /// <param name="session">The one that goes on; null for none.</param>
-    /// <param name="heldBytes">What it holds, if it is a client.</param>
-    /// <param name="droppedWrites">Messages that no session got.</param>
+    /// <summary>Returns the statistics of a peer, excluding its route.</summary>
+    /// <param name="peer">The peer to report on.</param>
+    /// <param name="session">The current session, or null if there is none.</param>
+    /// <param name="heldBytes">The number of bytes that the peer has reserved from the client budget.</param>
+    /// <param name="droppedWrites">The number of messages that were dropped before they reached a session.</param>
     public PeerStatistics Snapshot(KnownPeer peer, Session? session, long heldBytes, long droppedWrites)
     {
         var sum = new SessionCounters();

@@ -1,4 +1,4 @@
-// LinkSessions.cs - the sessions of a link, one at a time. Under the link's lock.
+// A link has at most one session at a time. The lock of the owning link protects this class.
 using Akka.Event;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Congestion;
@@ -10,7 +10,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Begins and ends sessions, opens their datagrams, and tells what they report.</summary>
+/// <summary>Starts and ends the sessions of a link, decrypts their datagrams and publishes their events.</summary>
 internal sealed class LinkSessions : ISessionOwner
 {
     private readonly UdpNode _node;
@@ -21,13 +21,13 @@ internal sealed class LinkSessions : ISessionOwner
     private readonly LinkHistory _history = new();
     private readonly PortCheck _port;
 
-    /// <summary>Without a session yet.</summary>
-    /// <param name="node">Who has them.</param>
-    /// <param name="link">Gets their datagrams.</param>
-    /// <param name="peer">With whom.</param>
-    /// <param name="handles">Akka's part.</param>
-    /// <param name="budget">Pays for them.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Initializes the session manager without a session.</summary>
+    /// <param name="node">The local node.</param>
+    /// <param name="link">The link that receives the datagrams of the sessions.</param>
+    /// <param name="peer">The remote peer.</param>
+    /// <param name="handles">The Akka association handles of the link.</param>
+    /// <param name="budget">The memory budget that is charged for the sessions.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public LinkSessions(UdpNode node, PeerLink link, KnownPeer peer, AssociationHandles handles, LinkBudget budget, long nowUs)
     {
         (_node, _link, _peer, _handles, _budget) = (node, link, peer, handles, budget);
@@ -36,16 +36,16 @@ internal sealed class LinkSessions : ISessionOwner
         Handshake = new LinkHandshake(node, link, this, peer, nowUs);
     }
 
-    /// <summary>Null while there is none.</summary>
+    /// <summary>Gets the current session, or null if there is none.</summary>
     public Session? Current { get; private set; }
 
-    /// <summary>Who waits for an association.</summary>
+    /// <summary>Gets the pending requests to open an association.</summary>
     public Openings Openings { get; }
 
-    /// <summary>How the next one comes about.</summary>
+    /// <summary>Gets the handshake that establishes the next session.</summary>
     public LinkHandshake Handshake { get; }
 
-    /// <summary>A session begins, with what both sides agreed on.</summary>
+    /// <summary>Starts a session with the parameters negotiated in the handshake.</summary>
     public void Begin(Candidate candidate, long nowUs)
     {
         Handshake.OnSession(candidate, nowUs);
@@ -64,9 +64,9 @@ internal sealed class LinkSessions : ISessionOwner
         Openings.OnSession(Current, nowUs);
     }
 
-    /// <summary>The session ends on this side; nothing happens without one.</summary>
-    /// <param name="reconnect">Whether to ask for another one, if anybody needs it.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Ends the current session locally without notifying the peer. Does nothing if there is no session.</summary>
+    /// <param name="reconnect">True to start a new handshake if the link is still in use.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void End(bool reconnect, long nowUs)
     {
         if (Current is not { } session)
@@ -86,7 +86,7 @@ internal sealed class LinkSessions : ISessionOwner
             Handshake.Start(nowUs);
     }
 
-    /// <summary>Says goodbye, so that the peer need not wait for the silence, and ends the session.</summary>
+    /// <summary>Sends a BYE frame and ends the session, so that the peer does not have to wait for a timeout.</summary>
     public void EndWithBye(bool reconnect, long nowUs)
     {
         if (Current is not { } session)
@@ -96,26 +96,31 @@ internal sealed class LinkSessions : ISessionOwner
         End(reconnect, nowUs);
     }
 
-    /// <summary>Ends the session of a client that fills the memory.</summary>
-    /// <returns>Whether it did.</returns>
+    /// <summary>Ends the session if the client has exceeded its memory budget.</summary>
+    /// <returns>True if the session was ended.</returns>
     public bool CutOffIfGreedy(long nowUs)
     {
         if (!_budget.IsExceeded || Current is null)
             return false;
         _node.Refusals.CountMessage(
-            $"{_peer.Name} holds {_budget.HeldBytes} bytes, more than its share while client-buffers are full, "
-                + "so its session ends"
+            $"the session with {_peer.Name} was closed, because client-buffers is exhausted "
+                + $"and the client uses {_budget.HeldBytes} bytes, which exceeds its fair share"
         );
         EndWithBye(reconnect: false, nowUs);
         return true;
     }
 
-    /// <summary>Opens a datagram of the session, or the first one of a candidate, which then becomes the session.</summary>
-    /// <param name="token">That of the datagram.</param>
-    /// <param name="datagram">Opened in place.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="payload">Empty when it is dropped.</param>
-    /// <returns>Why it is dropped; None also where its session has just ended.</returns>
+    /// <summary>
+    /// Authenticates and decrypts a datagram. If the datagram belongs to a candidate session, that candidate replaces the current
+    /// session.
+    /// </summary>
+    /// <param name="token">The session token from the datagram header.</param>
+    /// <param name="datagram">The datagram, which is decrypted in place.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="payload">The decrypted payload, or an empty span if the datagram is dropped.</param>
+    /// <returns>
+    /// The reason why the datagram is dropped. The result is None on success and also if the session has just ended.
+    /// </returns>
     public DatagramError Open(ulong token, Span<byte> datagram, long nowUs, out ReadOnlySpan<byte> payload)
     {
         payload = default;
@@ -138,7 +143,7 @@ internal sealed class LinkSessions : ISessionOwner
         return DatagramError.None;
     }
 
-    /// <summary>All numbers of the peer, but for its route.</summary>
+    /// <summary>Returns the statistics of the peer, excluding its route.</summary>
     public PeerStatistics Snapshot() => _history.Snapshot(_peer, Current, _budget.HeldBytes, _handles.Dropped);
 
     /// <inheritdoc/>
@@ -172,7 +177,8 @@ internal sealed class LinkSessions : ISessionOwner
     /// <inheritdoc/>
     public void OnNoAnswer()
     {
-        // To a member, clients may go as they like. Where the direct way to another one is cut, a refusal says nothing of it.
+        // Check the peer's port only if this node does not use routing or the direct link is up. If the direct link is down, a
+        // port-unreachable error says nothing about the peer's process.
         if (_node.Routes is null || _node.Network.Hears(_peer.Member))
             _port.Ask(_peer.Target);
     }
@@ -180,12 +186,12 @@ internal sealed class LinkSessions : ISessionOwner
     /// <inheritdoc/>
     public void OnBlackHole() =>
         _node.Log.Info(
-            "F101 Large datagrams to {0} vanish while small ones come through; going on with {1} bytes",
+            "F101 Path MTU black hole detected for {Peer}: large datagrams are lost while small datagrams arrive. Reducing the datagram size to {DatagramBytes} bytes.",
             _peer.Name,
             PathMtu.Base
         );
 
-    // Probes are small and pass where a link is full; to a client there are none.
+    // Members also exchange link probes, which are small enough to pass a congested link. Clients exchange no link probes.
     /// <inheritdoc/>
     public bool MaySuspect(long sinceUs) => !_node.Network.HasHeardSince(_peer.Member, sinceUs);
 

@@ -1,4 +1,4 @@
-// LinkTable.cs - the links of a node, by address and by session. Any thread: both tables are concurrent.
+// This class is thread-safe because both lookup tables are concurrent dictionaries.
 using System.Collections.Concurrent;
 using System.Net;
 using Firecloud.Transport.Sockets;
@@ -6,27 +6,29 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Finds the link of a datagram, and makes links as long as there is room.</summary>
-/// <param name="node">Whose links they are.</param>
+/// <summary>Looks up the links of a node by address or session token, and creates links up to the peer limit.</summary>
+/// <param name="node">The local node.</param>
 internal sealed class LinkTable(UdpNode node)
 {
     private readonly ConcurrentDictionary<ulong, PeerLink> _byToken = new();
     private readonly ConcurrentDictionary<ulong, PeerLink> _byKey = new();
 
-    /// <summary>A snapshot of all.</summary>
+    /// <summary>Gets a snapshot of all links.</summary>
     public ICollection<PeerLink> All => _byKey.Values;
 
-    /// <summary>The link of a session; null for none.</summary>
+    /// <summary>Returns the link that owns a session token, or null if there is none.</summary>
     public PeerLink? ByToken(ulong token) => _byToken.TryGetValue(token, out var link) ? link : null;
 
-    /// <summary>The link to an address; null for none.</summary>
+    /// <summary>Returns the link for a peer key, or null if there is none.</summary>
     public PeerLink? ByKey(ulong key) => _byKey.TryGetValue(key, out var link) ? link : null;
 
-    /// <summary>The link to a peer, made if there is none.</summary>
-    /// <param name="remote">Where it is.</param>
-    /// <param name="group">Of a client: whose it is. When there are max-peers already the client with most of them loses
-    /// one.</param>
-    /// <returns>Null when there is no room.</returns>
+    /// <summary>Returns the link to a peer, and creates the link if necessary.</summary>
+    /// <param name="remote">The peer's IP endpoint.</param>
+    /// <param name="group">
+    /// The client group to charge for the link, or null if the peer is not a client. At the max-peers limit, a link of the client
+    /// with the most links is evicted.
+    /// </param>
+    /// <returns>The link, or null if the peer limit is reached and no link can be evicted.</returns>
     public PeerLink? To(IPEndPoint remote, ClientGroup? group = null)
     {
         var key = PeerKey.Of(remote);
@@ -42,7 +44,7 @@ internal sealed class LinkTable(UdpNode node)
         return link;
     }
 
-    /// <summary>Datagrams with this token are a link's from now on.</summary>
+    /// <summary>Associates a session token with a link, so that datagrams with that token are dispatched to the link.</summary>
     public void Register(ulong token, PeerLink link) => _byToken[token] = link;
 
     public void Unregister(ulong token) => _byToken.TryRemove(token, out _);
@@ -53,10 +55,10 @@ internal sealed class LinkTable(UdpNode node)
             link.Budget.Group = null;
     }
 
-    /// <summary>Has every link do what is due.</summary>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="excuseUs">How long this process was stopped, microseconds; 0 normally.</param>
-    /// <returns>When the next one has something to do, microseconds.</returns>
+    /// <summary>Runs the expired timers of all links.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="excuseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
+    /// <returns>The earliest next deadline of any link, in microseconds.</returns>
     public long OnTimer(long nowUs, long excuseUs)
     {
         var nextUs = long.MaxValue;

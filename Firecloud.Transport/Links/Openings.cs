@@ -1,4 +1,4 @@
-// Openings.cs - who waits for an association with a peer. Under the link's lock.
+// The lock of the owning link protects this class.
 using Akka.Actor;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Handshakes;
@@ -7,10 +7,12 @@ using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Gives everybody who asked for an association a handle, or the reason why there is none.</summary>
-/// <param name="node">Times and limits.</param>
-/// <param name="peer">Who is asked for.</param>
-/// <param name="handles">Makes the handles.</param>
+/// <summary>
+/// Tracks pending requests to open an association with a peer, and completes each request with a handle or an error.
+/// </summary>
+/// <param name="node">The local node, which provides the timeouts and limits.</param>
+/// <param name="peer">The remote peer.</param>
+/// <param name="handles">The factory for association handles.</param>
 internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles handles)
 {
     private sealed class Opening(Address remote, long deadlineUs)
@@ -26,7 +28,9 @@ internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles 
 
     public bool Any => _all.Count > 0;
 
-    /// <summary>When <see cref="OnTimer"/> must run, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time at which <see cref="OnTimer"/> must be called, in microseconds, or long.MaxValue if no timer is needed.
+    /// </summary>
     public long DeadlineUs
     {
         get
@@ -38,11 +42,11 @@ internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles 
         }
     }
 
-    /// <summary>Somebody asks for an association.</summary>
-    /// <param name="remote">By what address.</param>
-    /// <param name="session">Null while there is none.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>The handle; faults within connect-timeout.</returns>
+    /// <summary>Adds a request to open an association.</summary>
+    /// <param name="remote">The Akka address by which the caller refers to the peer.</param>
+    /// <param name="session">The current session, or null if there is none.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>A task that completes with the association handle, or faults no later than connect-timeout.</returns>
     public Task<AssociationHandle> Add(Address remote, Session? session, long nowUs)
     {
         var opening = new Opening(remote, nowUs + node.Settings.ConnectTimeoutUs);
@@ -52,14 +56,16 @@ internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles 
         return opening.Done.Task;
     }
 
-    /// <summary>Asks the peer of a new session for all that wait.</summary>
+    /// <summary>Opens an association in a new session for every pending request.</summary>
     public void OnSession(Session session, long nowUs)
     {
         foreach (var opening in _all.ToArray())
             Open(opening, session, nowUs);
     }
 
-    /// <summary>Ends a session. Who waits for an answer in it waits for the next one, until its deadline.</summary>
+    /// <summary>
+    /// Ends a session. Requests that were pending in that session wait for the next session until their deadline.
+    /// </summary>
     public void End(Session session)
     {
         _isSessionEnding = true;
@@ -67,10 +73,10 @@ internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles 
         _isSessionEnding = false;
     }
 
-    /// <summary>Whether somebody asked for a peer of this address.</summary>
+    /// <summary>Returns true if a pending request is for the given address.</summary>
     public bool AskFor(Address? address) => _all.Exists(opening => KnownPeer.IsCalled(address, opening.Remote));
 
-    /// <summary>Tells those whose time is over.</summary>
+    /// <summary>Fails the requests whose deadline has passed.</summary>
     public void OnTimer(long nowUs)
     {
         for (var i = _all.Count - 1; i >= 0; i--)
@@ -79,18 +85,19 @@ internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles 
             if (nowUs < opening.DeadlineUs)
                 continue;
             _all.RemoveAt(i);
-            // Before the association is closed, which would say that the peer refused it.
+            // Fail the request before closing the association, because closing would report a rejection by the peer instead of a
+            // timeout.
             Fault(
                 opening,
-                $"no answer within {node.Settings.ConnectTimeoutUs / 1_000} ms; is it running, is UDP to it open, "
-                    + "and has it the same secret?"
+                $"no response within {node.Settings.ConnectTimeoutUs / 1_000} ms. Check that the peer is running, that its UDP port is reachable, "
+                    + "and that it uses the same secret."
             );
             if (opening.Association is { } late)
                 late.Session.Close(late, nowUs);
         }
     }
 
-    /// <summary>Tells all that they wait in vain.</summary>
+    /// <summary>Fails all pending requests with the given reason.</summary>
     public void FaultAll(string reason)
     {
         foreach (var opening in _all.ToArray())
@@ -105,14 +112,14 @@ internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles 
         if (!KnownPeer.IsCalled(peer.Address, opening.Remote))
         {
             _all.Remove(opening);
-            Fault(opening, $"it calls itself {peer.Address?.ToString() ?? "nothing"}; use that very address");
+            Fault(opening, $"the peer advertises the address {peer.Address?.ToString() ?? "(invalid)"}; use exactly that address");
             return;
         }
         var association = session.Open(nowUs);
         if (association is null)
         {
             _all.Remove(opening);
-            Fault(opening, $"already {node.Settings.MaxAssociations} associations with it (max-associations)");
+            Fault(opening, $"the limit of {node.Settings.MaxAssociations} associations per peer is reached (max-associations)");
             return;
         }
         opening.Association = association;
@@ -131,13 +138,13 @@ internal sealed class Openings(UdpNode node, KnownPeer peer, AssociationHandles 
         }
         _all.Remove(opening);
         if (!accepted)
-            Fault(opening, "it refused the association");
+            Fault(opening, "the peer rejected the association");
         else if (!opening.Done.TrySetResult(handle))
             AssociationHandles.CloseUnheard(handle);
     }
 
     private void Fault(Opening opening, string reason) =>
         opening.Done.TrySetException(
-            new InvalidAssociationException($"No association with {opening.Remote} over UDP ({peer.Remote}): {reason}")
+            new InvalidAssociationException($"Failed to associate with {opening.Remote} over UDP ({peer.Remote}): {reason}")
         );
 }

@@ -1,8 +1,11 @@
-// PeerLink.cs - all that this node has with one peer (one IPv4 address and port), put together, and the lock under which it runs.
+// A link holds all state for one peer, which is identified by an IPv4 address and port, and owns the lock that protects this
+// state.
 //
-// PARTS LinkSessions has the session, LinkHandshake comes to the next one, KnownPeer says with whom. Openings are those who wait
-//       for an association, AssociationHandles what Akka has of those there are. SendPump sends.
-// LOCKS    link before handle. The node's tables are concurrent and need none.
+// LinkSessions manages the current session, LinkHandshake establishes the next session, and KnownPeer holds the peer's identity.
+// PendingAssociations tracks the associations being opened, AssociationHandles connects open associations to Akka, and SendPump
+// schedules sending.
+//
+// Lock order: acquire the link lock before the lock of an association handle. The node's tables are concurrent and need no lock.
 using System.Net;
 using Akka.Actor;
 using Akka.Event;
@@ -17,14 +20,14 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Takes a peer's datagrams, and sends what is for it.</summary>
+/// <summary>Processes the datagrams received from one peer and sends the datagrams addressed to that peer.</summary>
 internal sealed class PeerLink
 {
-    /// <summary>How often rare things are looked at: unclaimed associations, idle sessions. Microseconds.</summary>
+    /// <summary>The interval, in microseconds, between checks for unclaimed associations and idle sessions.</summary>
     private const long HousekeepingIntervalUs = 500_000;
 
     private const string GaveWay =
-        "the link to it was given up at this moment, unused or for another peer (max-peers); try again";
+        "the link was just removed because it was idle or was evicted for another peer (max-peers); retry the operation";
 
     private readonly UdpNode _node;
     private readonly Lock _gate = new();
@@ -37,11 +40,11 @@ internal sealed class PeerLink
     private bool _isForgotten;
     private long _deadlineUs = long.MaxValue;
 
-    /// <summary>Without a session yet.</summary>
-    /// <param name="node">Who has it.</param>
-    /// <param name="key">The peer's address as a number.</param>
-    /// <param name="remote">The peer's address.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Initializes a link without a session.</summary>
+    /// <param name="node">The local node.</param>
+    /// <param name="key">The peer's address, encoded as a peer key.</param>
+    /// <param name="remote">The peer's IP endpoint.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public PeerLink(UdpNode node, ulong key, IPEndPoint remote, long nowUs)
     {
         _node = node;
@@ -55,16 +58,20 @@ internal sealed class PeerLink
 
     public ulong Key => _peer.Key;
 
-    /// <summary>Who pays for it, if it is a client's.</summary>
+    /// <summary>Gets the memory budget that is charged if the peer is a client.</summary>
     public LinkBudget Budget { get; }
 
-    /// <summary>The members' secret that the session agreed on; null for none. Any thread.</summary>
+    /// <summary>Gets the member secret of the current session, or null if there is none. This property is thread-safe.</summary>
     public SecretKey? Agreed => _peer.Agreed;
 
-    /// <summary>When <see cref="OnTimer"/> must run next, microseconds. Any thread.</summary>
+    /// <summary>
+    /// Gets the time at which <see cref="OnTimer"/> must be called next, in microseconds. This property is thread-safe.
+    /// </summary>
     public long DeadlineUs => Volatile.Read(ref _deadlineUs);
 
-    /// <summary>When it was last of use, microseconds; before everything where there is no session.</summary>
+    /// <summary>
+    /// Gets the time at which the session was last used, in microseconds, or long.MinValue if there is no session.
+    /// </summary>
     public long LastUsedUs
     {
         get
@@ -74,7 +81,7 @@ internal sealed class PeerLink
         }
     }
 
-    /// <summary>Whether nothing is left to flush, or the peer can't be reached.</summary>
+    /// <summary>Gets whether shutdown can proceed, because all associations are closed or the peer is unreachable.</summary>
     public bool IsFlushed
     {
         get
@@ -84,8 +91,8 @@ internal sealed class PeerLink
         }
     }
 
-    /// <summary>Opens an association, after a handshake if there is no session.</summary>
-    /// <returns>The handle; faults within connect-timeout.</returns>
+    /// <summary>Opens an association, and first performs a handshake if there is no session.</summary>
+    /// <returns>A task that completes with the association handle, or faults no later than connect-timeout.</returns>
     public Task<AssociationHandle> Associate(Address remote, long nowUs)
     {
         Task<AssociationHandle> handle;
@@ -102,14 +109,16 @@ internal sealed class PeerLink
         return handle;
     }
 
-    /// <summary>A datagram of this link's session.</summary>
-    /// <param name="header">Its header.</param>
-    /// <param name="datagram">Still sealed; opened in place.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="from">Key of the address that it came from, or of the member that made it if it was relayed.</param>
-    /// <param name="via">Member that relayed it; -1 if it came directly.</param>
-    /// <param name="wants">Whether <see cref="SendWaiting"/> must be called, at the end of the pass.</param>
-    /// <returns>Why it was dropped, if it was.</returns>
+    /// <summary>Processes a Data datagram whose session token belongs to this link.</summary>
+    /// <param name="header">The parsed header of the datagram.</param>
+    /// <param name="datagram">The encrypted datagram, which is decrypted in place.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="from">The peer key of the original sender, even if the datagram was relayed.</param>
+    /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
+    /// <param name="wants">
+    /// True if the caller must call <see cref="SendWaiting"/> at the end of the receive loop iteration.
+    /// </param>
+    /// <returns>The reason why the datagram was dropped, or None.</returns>
     public DatagramError OnData(in DatagramHeader header, Span<byte> datagram, long nowUs, ulong from, int via, out bool wants)
     {
         wants = false;
@@ -126,7 +135,7 @@ internal sealed class PeerLink
                 return DatagramError.None;
             if (!isSound)
             {
-                _node.Log.Warning("F102 {0} broke the transport's limits; its session ends and a new one begins", _peer.Name);
+                _node.Log.Warning("F102 Peer {Peer} violated the transport's protocol limits. Closing the session and reconnecting.", _peer.Name);
             }
             if (!isSound || session.PeerLeft)
                 _sessions.End(reconnect: true, nowUs);
@@ -136,19 +145,19 @@ internal sealed class PeerLink
         return DatagramError.None;
     }
 
-    /// <summary>Sends what waits.</summary>
+    /// <summary>Sends the pending data and acknowledgements.</summary>
     public void SendWaiting() => _pump.Request(inline: true);
 
-    /// <summary>A Hello whose cookie proves its source.</summary>
-    /// <param name="hello">What it says.</param>
-    /// <param name="secret">The one that sealed it.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="via">Member that relayed it; -1 if it came directly.</param>
+    /// <summary>Processes a Hello whose source address has been validated by its cookie.</summary>
+    /// <param name="hello">The peer's handshake fields.</param>
+    /// <param name="secret">The secret that authenticated the Hello.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="via">The ID of the member that relayed the Hello, or -1 if the Hello arrived directly.</param>
     public void OnHello(in Hello hello, SecretKey? secret, long nowUs, int via)
     {
         lock (_gate)
         {
-            // It comes again, and finds another link then.
+            // A removed link ignores the Hello. The peer's retransmission will create a new link.
             if (_isForgotten || !_sessions.Handshake.OnHello(hello, secret, nowUs, via))
                 return;
             Rearm();
@@ -156,7 +165,7 @@ internal sealed class PeerLink
         _pump.Request(inline: true);
     }
 
-    /// <summary>The peer agreed to our Hello, or answers what it was asked about the session.</summary>
+    /// <summary>Processes a HelloAck, which either confirms the current session or establishes a new session.</summary>
     public void OnHelloAck(in Hello hello, SecretKey? secret, long nowUs)
     {
         lock (_gate)
@@ -168,7 +177,7 @@ internal sealed class PeerLink
         _pump.Request(inline: true);
     }
 
-    /// <summary>The peer wants our Hello again, with its cookie.</summary>
+    /// <summary>Processes a Retry by resending the Hello with the peer's cookie.</summary>
     public void OnRetry(in Hello hello, SecretKey? secret)
     {
         lock (_gate)
@@ -182,12 +191,12 @@ internal sealed class PeerLink
             _sessions.Handshake.OnVersionMismatch(hello, error, nowUs);
     }
 
-    /// <summary>The peer, or somebody in its name, knows nothing of our session.</summary>
-    /// <param name="header">The Reset's.</param>
-    /// <param name="secret">The one that sealed it.</param>
-    /// <param name="from">Where it came from.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Whether it was about our session, and about a packet that nobody answered yet.</returns>
+    /// <summary>Processes a Reset, which claims that the peer does not know the current session and may be spoofed.</summary>
+    /// <param name="header">The header of the Reset datagram.</param>
+    /// <param name="secret">The secret that authenticated the Reset.</param>
+    /// <param name="from">The peer key of the Reset's source address.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>True if the Reset refers to an unacknowledged packet of the current session.</returns>
     public bool OnReset(in DatagramHeader header, SecretKey? secret, ulong from, long nowUs)
     {
         lock (_gate)
@@ -202,38 +211,38 @@ internal sealed class PeerLink
         }
     }
 
-    /// <summary>Data came whose token we don't know yet.</summary>
-    /// <returns>Whether a handshake is under way, so that the session is not to be denied.</returns>
+    /// <summary>Retransmits the pending Hello early after a Data packet with an unknown session token has arrived.</summary>
+    /// <returns>True if a handshake is in progress, in which case the caller must not send a Reset.</returns>
     public bool HurryHandshake(long nowUs)
     {
         lock (_gate)
             return _sessions.Handshake.Hurry(nowUs);
     }
 
-    /// <summary>The peer has shown that a probe of this node reached it.</summary>
+    /// <summary>Records that the peer has confirmed receipt of a link probe from this node.</summary>
     public void OnProbeAnswered(long nowUs)
     {
         lock (_gate)
             _sessions.Current?.OnProbeAnswered(nowUs);
     }
 
-    /// <summary>The peer's machine says that nobody listens there.</summary>
+    /// <summary>Records that the peer's host reported the UDP port as unreachable.</summary>
     public void OnRefused()
     {
         lock (_gate)
             _sessions.Current?.OnRefused();
     }
 
-    /// <summary>Datagrams to the peer take another route from now on.</summary>
+    /// <summary>Notifies the session that the route to the peer has changed.</summary>
     public void OnPathChanged()
     {
         lock (_gate)
             _sessions.Current?.OnPathChanged();
     }
 
-    /// <summary>Does what is due.</summary>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="excuseUs">How long this process was stopped, microseconds; 0 normally.</param>
+    /// <summary>Runs the expired timers of the session, the handshake and the pending associations.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="excuseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
     public void OnTimer(long nowUs, long excuseUs)
     {
         lock (_gate)
@@ -252,7 +261,7 @@ internal sealed class PeerLink
         _pump.Request(inline: true);
     }
 
-    /// <summary>Begins a graceful end: all associations are closed, what they hold is flushed.</summary>
+    /// <summary>Starts a graceful shutdown by closing all associations. Their queued data is still sent.</summary>
     public void BeginShutdown()
     {
         lock (_gate)
@@ -265,14 +274,16 @@ internal sealed class PeerLink
         _pump.Request(inline: false);
     }
 
-    /// <summary>Says goodbye, so that the peer need not wait for the silence, and ends.</summary>
+    /// <summary>Completes the shutdown by sending a BYE frame, so that the peer does not have to wait for a timeout.</summary>
     public void EndShutdown()
     {
         lock (_gate)
             _sessions.EndWithBye(reconnect: false, MonotonicClock.NowUs);
     }
 
-    /// <summary>Ends the session on both sides and begins a new one: every association with the peer ends.</summary>
+    /// <summary>
+    /// Closes the session on both endpoints and establishes a new session. All associations with the peer are closed.
+    /// </summary>
     public void Renew()
     {
         lock (_gate)
@@ -285,7 +296,7 @@ internal sealed class PeerLink
         _pump.Request(inline: false);
     }
 
-    /// <summary>Makes room for another one.</summary>
+    /// <summary>Closes the session and removes this link to free capacity for another peer.</summary>
     public void GiveWay(long nowUs)
     {
         lock (_gate)
@@ -295,7 +306,7 @@ internal sealed class PeerLink
         }
     }
 
-    /// <summary>A bug showed itself in this link: it starts anew, the others go on.</summary>
+    /// <summary>Handles an unexpected exception by restarting the session of this link. Other links are not affected.</summary>
     public void Fail(Exception cause)
     {
         _node.News.OnInternalError(cause, _peer.Name);
@@ -303,14 +314,14 @@ internal sealed class PeerLink
             _sessions.End(reconnect: true, MonotonicClock.NowUs);
     }
 
-    /// <summary>A snapshot of this peer's numbers.</summary>
+    /// <summary>Returns a snapshot of the peer's statistics.</summary>
     public PeerStatistics Snapshot()
     {
         lock (_gate)
             return _sessions.Snapshot();
     }
 
-    // Nothing may begin here any more: no timer ends it, nobody pays for it, and it counts as nobody's.
+    // A removed link must not start new work, because its timers no longer run and it is not charged to any budget or peer limit.
     private void Forget(long nowUs)
     {
         _isForgotten = true;
@@ -330,7 +341,9 @@ internal sealed class PeerLink
             _node.Network.OnHeard(member);
     }
 
-    /// <summary>Sends until nothing is left (true) or the limit is reached (false).</summary>
+    /// <summary>
+    /// Sends up to the given number of datagrams. Returns true if nothing is left to send, and false if the limit was reached.
+    /// </summary>
     private bool SendSome(int limit)
     {
         var pass = _node.Network.Sender.BeginPass();
@@ -340,7 +353,8 @@ internal sealed class PeerLink
         }
         finally
         {
-            // Also within a greater pass: another thread may send for this peer next, and must not overtake.
+            // Flush the batch even if it is nested in an outer batch, because another thread may send to this peer next and must
+            // not reorder the datagrams.
             _node.Network.Sender.EndPass(pass);
         }
     }
@@ -397,7 +411,7 @@ internal sealed class PeerLink
             if (Math.Max(unusedUs, session.Reachable ? 0 : nowUs - session.LastRoundTripUs) < reapUs)
                 return;
             _sessions.EndWithBye(reconnect: false, nowUs);
-            _node.Log.Info("F103 Session with {0} forgotten after {1} s without use", _peer.Name, reapUs / 1_000_000);
+            _node.Log.Info("F103 Closed the session with {Peer} after {IdleSeconds} s of inactivity.", _peer.Name, reapUs / 1_000_000);
         }
         else if (!_sessions.Handshake.IsAsking && nowUs - _sessions.Handshake.IdleSinceUs >= reapUs)
             Forget(nowUs);

@@ -3,13 +3,18 @@ using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Transport.Links;
 
-/// <summary>Finds out sooner than by silence that a peer's process was killed. One question at a time.</summary>
-/// <param name="onRefused">Called by any thread when the peer's machine says that nobody listens there.</param>
+/// <summary>
+/// Checks whether a peer's UDP port is closed, which detects a terminated process faster than a timeout does. Only one check runs
+/// at a time.
+/// </summary>
+/// <param name="onRefused">
+/// The callback that is invoked, on any thread, when the peer's host reports the port as unreachable.
+/// </param>
 internal sealed class PortCheck(Action onRefused)
 {
     private int _isAsking;
 
-    /// <summary>Asks, unless a question is under way.</summary>
+    /// <summary>Starts a port check unless a check is already running.</summary>
     public void Ask(SocketAddress peer)
     {
         if (Interlocked.Exchange(ref _isAsking, 1) == 0)

@@ -1,32 +1,36 @@
-// SendPump.cs - whoever has something to send to a peer asks for it; one thread at a time builds and sends datagrams until
-// nothing is left. Writers only queue a work item, so a burst of messages shares datagrams.
+// Serializes sending to one peer. Any thread can request a send, and one thread at a time builds and sends datagrams until no
+// data is left. Writers only queue a work item, so that a burst of messages is packed into few datagrams.
 using Firecloud.Transport.Lanes;
 
 namespace Firecloud.Transport.Links;
 
-/// <param name="sendSome">Sends at most so many datagrams; true when nothing is left.</param>
-/// <param name="fail">Takes what it threw.</param>
+/// <param name="sendSome">
+/// The function that sends up to the given number of datagrams and returns true if nothing is left to send.
+/// </param>
+/// <param name="fail">The handler for exceptions thrown while sending.</param>
 internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail) : IThreadPoolWorkItem
 {
-    /// <summary>Datagrams that a thread with other duties sends before a worker takes over.</summary>
+    /// <summary>The maximum number of datagrams that a calling thread sends inline before the thread pool takes over.</summary>
     private const int InlineDatagrams = 16;
 
     private const int Idle = 0;
-    private const int Scheduled = 1; // a work item is queued; any thread with its own time may take its place
+    private const int Scheduled = 1; // A work item is queued, but an inline request may take over the work.
     private const int Running = 2;
-    private const int Again = 3; // running, and asked for once more
+    private const int Again = 3; // A thread is sending, and another request has arrived in the meantime.
 
     private int _state;
 
-    /// <summary>Has everything sent that waits; any thread.</summary>
-    /// <param name="inline">By this thread, if no other is at it.</param>
+    /// <summary>Requests that all pending data be sent. This method is thread-safe.</summary>
+    /// <param name="inline">True to send on the calling thread unless another thread is already sending.</param>
     public void Request(bool inline)
     {
         if (!inline || !ReceiveLane.TryDefer(this))
             RequestNow(inline);
     }
 
-    /// <summary>The same, also on a thread that receives.</summary>
+    /// <summary>
+    /// Requests that all pending data be sent, without deferring the send to the end of the receive loop iteration.
+    /// </summary>
     public void RequestNow(bool inline)
     {
         while (true)
@@ -41,7 +45,8 @@ internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail)
                     if (Interlocked.CompareExchange(ref _state, Again, Running) == Running)
                         return;
                     break;
-                // A busy thread pool must not delay acknowledgements and signs of life: the network's threads don't wait for it.
+                // An inline request takes over a queued work item, so that a busy thread pool cannot delay acknowledgements and
+                // keep-alives.
                 default:
                     var next = inline ? Running : Scheduled;
                     if (Interlocked.CompareExchange(ref _state, next, state) != state)
@@ -55,14 +60,14 @@ internal sealed class SendPump(Func<int, bool> sendSome, Action<Exception> fail)
         }
     }
 
-    /// <summary>Work item: sends what waits, unless another thread has taken its place.</summary>
+    /// <summary>Sends the pending data on the thread pool, unless an inline request has already taken over the work.</summary>
     public void Execute()
     {
         if (Interlocked.CompareExchange(ref _state, Running, Scheduled) == Scheduled)
             Run(int.MaxValue);
     }
 
-    // The caller has set Running.
+    // The caller must have set the state to Running.
     private void Run(int limit)
     {
         try

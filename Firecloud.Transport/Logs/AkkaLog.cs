@@ -3,17 +3,17 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Logs;
 
-/// <summary>Where Akka's default logger puts its lines, on the standard output (akka.stdout-logger-class).</summary>
+/// <summary>Writes the output of Akka's default logger to standard output (akka.stdout-logger-class).</summary>
 /// <remarks>
-/// Akka's own one throws when the output is full, and its logger then restarts for ever; or it waits, and with it the system's
-/// end.
+/// Akka's built-in implementation is not used because it throws when the output is full, which restarts the logger endlessly, or
+/// blocks, which prevents the actor system from terminating.
 /// </remarks>
-/// <param name="writer">Takes the lines.</param>
+/// <param name="writer">The writer that receives the log lines.</param>
 public class AkkaLog(LogWriter writer) : MinimalLogger
 {
     private readonly Repetitions _repetitions = new();
 
-    /// <summary>Called by Akka.</summary>
+    /// <summary>Initializes a logger that writes to standard output. Akka calls this constructor.</summary>
     public AkkaLog()
         : this(LogWriter.Output) { }
 
@@ -29,17 +29,18 @@ public class AkkaLog(LogWriter writer) : MinimalLogger
         }
         catch (Exception e)
         {
-            // A line whose arguments don't fit its text. Akka's logger must not fail here.
-            writer.Write($"[ERROR] A line of the log can't be written: {e.Message}");
+            // Formatting fails if the arguments do not match the message template. The exception must not reach Akka's logger.
+            writer.Write($"[ERROR] Failed to format a log message: {e.Message}");
         }
     }
 
-    /// <summary>Puts a line where it belongs.</summary>
-    /// <param name="line">The line.</param>
-    /// <param name="again">What follows it: that it was left out some times, or nothing.</param>
+    /// <summary>Writes a log event to the output.</summary>
+    /// <param name="line">The log event to write.</param>
+    /// <param name="again">A suffix that reports the number of suppressed duplicates, or an empty string.</param>
     protected virtual void Write(LogEvent line, string again) => writer.Write($"{line}{again}");
 
-    // Akka.Remote says four times in three seconds that a member is down, as long as it is.
+    // Duplicate messages from Akka.Remote are suppressed, because it logs four times every three seconds for as long as a member
+    // is down.
     private string? Again(LogEvent line)
     {
         if (line.LogClass.Namespace?.StartsWith("Akka.Remote", StringComparison.Ordinal) != true)
@@ -48,10 +49,10 @@ public class AkkaLog(LogWriter writer) : MinimalLogger
         {
             null => null,
             0 => "",
-            var times => $" (said {times} times more since the last time)",
+            var times => $" ({times} duplicate messages suppressed)",
         };
     }
 }
 
-/// <summary>The same on the error stream: a client's standard output is its user's.</summary>
+/// <summary>Writes Akka's log to standard error, because the standard output of a client belongs to the application.</summary>
 public sealed class AkkaErrorLog() : AkkaLog(LogWriter.Errors);

@@ -1,19 +1,18 @@
-// LogWriter.cs - the way of every line of the log to its stream. A disk may be full, a pipe may have a reader that stands still:
-// a node has to go on voting, and to end in order, all the same.
+// Logging must never block or fail, because a node must keep voting and be able to shut down even if the disk is full or the
+// reader of a pipe has stalled.
 //
-// MEMORY   MostWaiting characters, and what the stream is taking.
-// FAILURE  what the stream does not take is dropped and counted; a line says so where the gap is, once the stream takes lines
-//          again.
+// Memory is bounded by MaxBufferedChars plus the batch being written. Lines that cannot be written are dropped and counted. When
+// the stream recovers, a warning line marks the gap.
 using System.Text;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Logs;
 
-/// <summary>Writes lines to a stream from a thread of its own. Whoever logs never waits and never fails.</summary>
-/// <param name="open">Opens the stream, at the first line.</param>
+/// <summary>Writes log lines to a stream on a dedicated thread, so that callers never block or fail.</summary>
+/// <param name="open">The function that opens the stream when the first line is written.</param>
 public sealed class LogWriter(Func<Stream> open)
 {
-    /// <summary>Characters that wait for the stream at most; further lines are dropped.</summary>
+    /// <summary>The maximum number of buffered characters. Further lines are dropped.</summary>
     public const int MostWaiting = 1 << 19;
 
     private static readonly TimeSpan LastWords = TimeSpan.FromMilliseconds(500);
@@ -21,22 +20,22 @@ public sealed class LogWriter(Func<Stream> open)
     private readonly object _gate = new();
     private readonly StringBuilder _waiting = new();
     private Thread? _thread;
-    private long _lines; // in _waiting
-    private long _droppedNow; // since the last of _waiting
+    private long _lines; // The number of lines in the buffer.
+    private long _droppedNow; // The number of lines dropped after the last buffered line.
     private long _dropped;
     private bool _isWriting;
     private bool _isFailing;
 
-    /// <summary>The standard output.</summary>
+    /// <summary>Gets the writer for standard output.</summary>
     public static LogWriter Output { get; } = UntilExit(new LogWriter(Console.OpenStandardOutput));
 
-    /// <summary>The error stream.</summary>
+    /// <summary>Gets the writer for standard error.</summary>
     public static LogWriter Errors { get; } = UntilExit(new LogWriter(Console.OpenStandardError));
 
-    /// <summary>How long a stream that failed is left alone.</summary>
+    /// <summary>Gets the delay before the next write attempt after the stream has failed.</summary>
     public TimeSpan Pause { get; init; } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Lines that the stream did not take, so far.</summary>
+    /// <summary>Gets the total number of dropped lines.</summary>
     public long Dropped
     {
         get
@@ -49,7 +48,7 @@ public sealed class LogWriter(Func<Stream> open)
     // Monitor.Wait measures real time, so its deadlines must come from the system clock.
     private static long NowMs => TimeProvider.System.MonotonicMs();
 
-    /// <summary>Adds a line. Any thread; never waits, never throws.</summary>
+    /// <summary>Queues a line for writing. This method is thread-safe, does not block and does not throw.</summary>
     /// <param name="line">The text without a line terminator. Line breaks and other control characters are escaped.</param>
     public void Write(string line)
     {
@@ -70,8 +69,8 @@ public sealed class LogWriter(Func<Stream> open)
         }
     }
 
-    /// <summary>Waits until all lines are written, unless the stream fails.</summary>
-    /// <param name="patience">At most so long.</param>
+    /// <summary>Waits until all queued lines are written, the stream fails or the timeout expires.</summary>
+    /// <param name="patience">The maximum time to wait.</param>
     public void Flush(TimeSpan patience)
     {
         var end = NowMs + (long)patience.TotalMilliseconds;
@@ -93,7 +92,7 @@ public sealed class LogWriter(Func<Stream> open)
     private void Run()
     {
         Stream? stream = null;
-        var gap = ""; // what to say of lines that are lost, before the next ones
+        var gap = ""; // The warning about dropped lines, which is written before the next batch.
         var lost = 0L;
         while (true)
         {
@@ -105,13 +104,13 @@ public sealed class LogWriter(Func<Stream> open)
                 stream.Flush();
                 (gap, lost) = ("", 0);
                 if (droppedAfter > 0)
-                    gap = Gap(lost = droppedAfter, "the output did not take them in time");
+                    gap = Gap(lost = droppedAfter, "the output stream was too slow");
                 Done(failed: false, 0);
             }
             catch (Exception e)
                 when (e is IOException or UnauthorizedAccessException or ObjectDisposedException or NotSupportedException)
             {
-                // Part of a line may have been taken.
+                // Start on a new line because the failed write may have left a partial line.
                 gap = "\n" + Gap(lost += lines + droppedAfter, e.Message);
                 Done(failed: true, lines);
             }
@@ -138,7 +137,7 @@ public sealed class LogWriter(Func<Stream> open)
             (_isWriting, _isFailing) = (false, failed);
             _dropped += lines;
             Monitor.PulseAll(_gate);
-            // Lines that come meanwhile don't end the pause: else each would be another try.
+            // New lines must not end the retry delay early, because each line would then trigger another failing write.
             for (var end = NowMs + (long)Pause.TotalMilliseconds; failed && end - NowMs is > 0 and var left; )
             {
                 Monitor.Wait(_gate, (int)left);
@@ -150,6 +149,6 @@ public sealed class LogWriter(Func<Stream> open)
     private static string Gap(long lines, string why) =>
         string.Create(
             System.Globalization.CultureInfo.InvariantCulture,
-            $"[WARNING][{TimeProvider.System.GetUtcNow():MM/dd/yyyy HH:mm:ss.fff}Z] {lines} lines of the log are missing here: {why}\n"
+            $"[WARNING][{TimeProvider.System.GetUtcNow():MM/dd/yyyy HH:mm:ss.fff}Z] {lines} log lines were dropped: {why}\n"
         );
 }

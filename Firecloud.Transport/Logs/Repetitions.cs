@@ -1,18 +1,21 @@
 namespace Firecloud.Transport.Logs;
 
-/// <summary>Keeps sentences that are said again and again down to one in a while.</summary>
+/// <summary>Suppresses repeated log messages so that each distinct message is logged at most once per interval.</summary>
 internal sealed class Repetitions
 {
-    /// <summary>How long a sentence that was said is held back, milliseconds.</summary>
+    /// <summary>The time for which duplicates of a logged message are suppressed, in milliseconds.</summary>
     public const long SilenceMs = 600_000;
 
     private const int Most = 1000;
 
     private readonly Dictionary<string, (long SaidMs, long Since)> _said = [];
 
-    /// <summary>How often a sentence was held back since it was last said, or null: it is held back.</summary>
-    /// <param name="sentence">Without what differs each time.</param>
-    /// <param name="nowMs">Milliseconds of a steady clock.</param>
+    /// <summary>
+    /// Records an occurrence of a message. Returns null if the message must be suppressed, and otherwise the number of duplicates
+    /// suppressed since it was last logged.
+    /// </summary>
+    /// <param name="sentence">The message text, without variable parts such as the timestamp.</param>
+    /// <param name="nowMs">The current time of a monotonic clock in milliseconds.</param>
     public long? Say(string sentence, long nowMs)
     {
         lock (_said)

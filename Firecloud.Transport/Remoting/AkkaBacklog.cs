@@ -1,6 +1,6 @@
-// AkkaBacklog.cs - tracks the frames that wait inside Akka.Remote for one association. Akka keeps messages to one address in
-// order, so the backlog is empty once the most recent frame has been written. That frame is recognized by its content, so it does
-// not matter which threads Akka uses to serialize and to write it.
+// Tracks the frames that wait inside Akka.Remote for one association. Akka keeps messages to one address in order, so the backlog
+// is empty once the most recent frame has been written. That frame is recognized by its content, so it does not matter which
+// threads Akka uses to serialize and to write it.
 using Akka.Actor;
 
 namespace Firecloud.Transport.Remoting;
@@ -13,10 +13,12 @@ internal sealed class AkkaBacklog
     private volatile Frame? _last;
     private long _bytes;
 
-    /// <summary>Whether Akka has written every frame, so that a frame on the fast path cannot overtake an earlier one.</summary>
+    /// <summary>
+    /// Gets whether Akka has written every frame, so that a frame on the fast path cannot overtake an earlier frame.
+    /// </summary>
     public bool IsEmpty => _last is null;
 
-    /// <summary>An upper bound on the bytes of frames that Akka has not serialized yet.</summary>
+    /// <summary>Gets an upper bound on the bytes of frames that Akka has not serialized yet.</summary>
     /// <remarks>Serialized frames do not count, because Akka drops an oversized frame after serializing it.</remarks>
     public long Bytes
     {
@@ -33,8 +35,8 @@ internal sealed class AkkaBacklog
     }
 
     /// <summary>Sends a frame through Akka.Remote and adds it to the backlog.</summary>
-    /// <param name="recipient">Akka's own reference to the remote actor.</param>
-    /// <param name="frame">A frame that is sent only once.</param>
+    /// <param name="recipient">Akka's unwrapped reference to the remote actor.</param>
+    /// <param name="frame">The frame to send. The instance must not be sent more than once.</param>
     /// <param name="sender">The sender, or null.</param>
     public void Send(IActorRef recipient, Frame frame, IActorRef? sender)
     {

@@ -1,4 +1,4 @@
-// AkkaCodec.cs - calls the internal encoder and decoder of the loaded Akka.Remote by reflection. Only FastPathCheck uses it.
+// Calls the internal encoder and decoder of the loaded Akka.Remote by reflection. Only FastPathCheck uses this code.
 using System.Diagnostics.CodeAnalysis;
 using System.Reflection;
 using Akka.Actor;
@@ -28,7 +28,7 @@ internal interface IAkkaCodec
 }
 
 /// <summary>The codec of the loaded Akka.Remote. Any member throws if Akka's internal types have changed.</summary>
-/// <param name="system">A system whose remoting has started.</param>
+/// <param name="system">An actor system whose remoting has started.</param>
 [UnconditionalSuppressMessage("Trimming", "IL2026", Justification = Untrimmed)]
 [UnconditionalSuppressMessage("Trimming", "IL2070", Justification = Untrimmed)]
 [UnconditionalSuppressMessage("Trimming", "IL2072", Justification = Untrimmed)]

@@ -1,6 +1,5 @@
-// AssociationHandles.cs - what Akka has of a link: a handle for each association.
-//
-// THREADS  Write, CountDropped and CloseLater come from any thread, under any lock. The rest is under the link's lock.
+// Write, CountDropped and CloseLater may be called from any thread while holding any lock. The lock of the owning link protects
+// the remaining state.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Event;
@@ -11,24 +10,27 @@ using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>Makes handles, and takes what Akka writes to them.</summary>
-/// <param name="node">Limits and rights.</param>
-/// <param name="peer">At the other end.</param>
-/// <param name="budget">Pays for what a client is sent.</param>
-/// <param name="pump">Sends what was written.</param>
+/// <summary>Creates the Akka association handles of a link, and queues the messages that Akka writes to them.</summary>
+/// <param name="node">The local node, which provides the limits and permissions.</param>
+/// <param name="peer">The remote peer.</param>
+/// <param name="budget">The memory budget that is charged for data queued for a client.</param>
+/// <param name="pump">The send pump that transmits the queued messages.</param>
 internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudget budget, SendPump pump)
 {
     private readonly ConcurrentQueue<Association> _toClose = new();
     private readonly List<UdpAssociationHandle> _unclaimed = [];
     private long _dropped;
 
-    /// <summary>Messages that were dropped on purpose.</summary>
+    /// <summary>Gets the number of outgoing messages that were deliberately dropped.</summary>
     public long Dropped => Interlocked.Read(ref _dropped);
 
-    /// <summary>Accepts a message for an association. See <see cref="AssociationHandle.Write"/>.</summary>
-    /// <param name="association">One of this link.</param>
-    /// <param name="message">Not to be changed afterwards.</param>
-    /// <param name="isFrame">It is one of <see cref="FrameEnvelope.Write"/>. The calling thread sends it, if no other is at it.</param>
+    /// <summary>Queues a message on an association. See <see cref="AssociationHandle.Write"/>.</summary>
+    /// <param name="association">An association of this link.</param>
+    /// <param name="message">The message, which must not be modified afterwards.</param>
+    /// <param name="isFrame">
+    /// True if <see cref="FrameEnvelope.Write"/> created the message. The calling thread then sends the message unless another
+    /// thread is already sending.
+    /// </param>
     public bool Write(Association association, ReadOnlyMemory<byte> message, bool isFrame)
     {
         if (association.Sender.IsClosed)
@@ -36,31 +38,32 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
         if (!association.Session.Reachable)
             return CountDropped();
         var taken = association.Sender.TryWrite(message, isPooled: isFrame && message.Length <= FrameEnvelope.MostPooled);
-        // Akka would keep what is refused: a client that fills the memory loses its session instead.
+        // Akka would buffer a rejected message. If a client has exceeded its memory budget, drop the message instead, because its
+        // session is about to be closed.
         if (!taken && !budget.IsExceeded)
             return false;
         pump.Request(inline: isFrame);
         return taken || CountDropped();
     }
 
-    /// <summary>Counts a message that is dropped on purpose.</summary>
-    /// <returns>True: to the layer above it is sent.</returns>
+    /// <summary>Counts a message that is deliberately dropped.</summary>
+    /// <returns>Always true, so that the caller treats the message as sent.</returns>
     public bool CountDropped()
     {
         Interlocked.Increment(ref _dropped);
         return true;
     }
 
-    /// <summary>Closes an association soon.</summary>
+    /// <summary>Schedules an association to be closed by the send pump.</summary>
     public void CloseLater(Association association)
     {
         _toClose.Enqueue(association);
         pump.Request(inline: false);
     }
 
-    /// <summary>Whether a message may go to Akka; if not, it is counted.</summary>
-    /// <param name="guard">Null where everything may.</param>
-    /// <param name="message">As Akka's protocol has it.</param>
+    /// <summary>Returns true if a received message may be passed to Akka. A rejected message is counted.</summary>
+    /// <param name="guard">The peer's message filter, or null if all messages are allowed.</param>
+    /// <param name="message">The message in the Akka.Remote wire format.</param>
     public bool Allows(MessageGuard? guard, ReadOnlySpan<byte> message)
     {
         var error = guard?.Check(message) ?? MessageError.None;
@@ -70,14 +73,14 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
         return false;
     }
 
-    /// <summary>Closes what <see cref="CloseLater"/> was told.</summary>
+    /// <summary>Closes the associations that were passed to <see cref="CloseLater"/>.</summary>
     public void CloseTold(long nowUs)
     {
         while (_toClose.TryDequeue(out var association))
             association.Session.Close(association, nowUs);
     }
 
-    /// <summary>The handle of a new association.</summary>
+    /// <summary>Creates the handle for a new association.</summary>
     public UdpAssociationHandle New(Association association, Address remote, long nowUs)
     {
         var longest = node.Settings.MaximumFrameBytes + UdpSettings.FrameSlackBytes;
@@ -96,15 +99,15 @@ internal sealed class AssociationHandles(UdpNode node, KnownPeer peer, LinkBudge
         return handle;
     }
 
-    /// <summary>Forgets a handle that Akka will never get.</summary>
+    /// <summary>Stops tracking a handle that will never be passed to Akka.</summary>
     public void Forget(UdpAssociationHandle handle) => _unclaimed.Remove(handle);
 
-    /// <summary>Closes those that Akka has not listened to in time.</summary>
+    /// <summary>Closes the handles for which Akka has not registered a listener in time.</summary>
     public void CloseUnclaimed(long nowUs) => _unclaimed.RemoveAll(handle => handle.IsClaimed || CloseIfUnclaimed(handle, nowUs));
 
-    /// <summary>Closes one that Akka never listened to.</summary>
+    /// <summary>Closes a handle for which Akka never registered a listener.</summary>
     public static void CloseUnheard(UdpAssociationHandle handle) =>
-        handle.Disassociate("Akka never listened to it", NoLogger.Instance);
+        handle.Disassociate("Akka did not register a listener for the association", NoLogger.Instance);
 
     private bool CloseIfUnclaimed(UdpAssociationHandle handle, long nowUs)
     {

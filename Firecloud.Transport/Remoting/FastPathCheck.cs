@@ -1,12 +1,12 @@
-// FastPathCheck.cs - verifies that the loaded Akka.Remote encodes and decodes frames as FrameEnvelope does. The envelope is
-// internal to Akka, so any release may change it.
+// Verifies that the loaded Akka.Remote encodes and decodes frames as FrameEnvelope does. The envelope is internal to Akka, so any
+// release may change it.
 using System.Text;
 using Akka.Actor;
 
 namespace Firecloud.Transport.Remoting;
 
 /// <summary>Compares the fast path with Akka.Remote's own codec, without any network traffic.</summary>
-/// <param name="system">A system whose remoting has started.</param>
+/// <param name="system">An actor system whose remoting has started.</param>
 /// <param name="codec">The codec to compare with.</param>
 internal sealed class FastPathCheck(ExtendedActorSystem system, IAkkaCodec codec)
 {

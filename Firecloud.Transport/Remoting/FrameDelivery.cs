@@ -3,20 +3,26 @@ using Firecloud.Transport.Sessions;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>Hands the frames of one association to their actors, under the session's lock.</summary>
-/// <param name="ways">Those of this system.</param>
+/// <summary>
+/// Delivers the frames received on one association directly to their actors. The caller must hold the link lock.
+/// </summary>
+/// <param name="ways">The fast path of the local actor system.</param>
 internal sealed class FrameDelivery(FrameWays ways)
 {
-    private const int Kept = 4; // a node's replica and coordinator, with some room
+    private const int Kept = 4; // Enough for the replica and coordinator actors of a node, with spare entries.
 
     private readonly (byte[] Path, IActorRef Actor)[] _receivers = new (byte[], IActorRef)[Kept];
     private readonly (byte[] Path, IActorRef Actor)[] _senders = new (byte[], IActorRef)[Kept];
     private int _next;
     private int _closings;
 
-    /// <summary>Hands a message to its actor.</summary>
-    /// <param name="message">As Akka's protocol has it, and allowed. The frame keeps a part of it.</param>
-    /// <returns>False when it is Akka's to read.</returns>
+    /// <summary>
+    /// Delivers a message to its recipient if the message is a frame for an actor that is registered for the fast path.
+    /// </summary>
+    /// <param name="message">
+    /// An authorized message in the Akka.Remote wire format. The delivered frame references this memory.
+    /// </param>
+    /// <returns>False if the message must be passed to Akka.Remote instead.</returns>
     public bool TryDeliver(ReadOnlyMemory<byte> message)
     {
         if (!FrameEnvelope.TryRead(message.Span, out var envelope))

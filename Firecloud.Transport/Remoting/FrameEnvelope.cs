@@ -1,21 +1,22 @@
-// FrameEnvelope.cs - a Frame for an actor as Akka.Remote writes it (protobuf: AkkaProtocolMessage, AckAndEnvelopeContainer and
-// RemoteEnvelope in WireFormats.proto of Akka.Remote), so that either end may leave it to Akka.
+// Encodes and decodes a Frame in the protobuf envelope of Akka.Remote (AkkaProtocolMessage, AckAndEnvelopeContainer and
+// RemoteEnvelope in WireFormats.proto), so that either endpoint can use Akka.Remote instead of the fast path.
 using System.Buffers;
 using System.Buffers.Binary;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>One frame and who it is for; slices of the message.</summary>
+/// <summary>A decoded envelope that contains one frame. All properties are slices of the received message.</summary>
 internal readonly ref struct FrameEnvelope
 {
     /// <summary>
-    /// Bytes of a message up to which its array is one of the shared pool: those of larger ones are up to twice as large.
+    /// The maximum message size, in bytes, for which a pooled array is used. Larger messages are not pooled because a pooled
+    /// array can be twice the requested size.
     /// </summary>
     public const int MostPooled = 32 * 1024;
 
     private const int SequenceBytes = 1 + sizeof(ulong);
 
-    // Akka's keys: number of the field, 3 bits for its type.
+    // The protobuf tags of Akka's fields. Each tag is the field number followed by a 3-bit wire type.
     private const byte Payload = 1 << 3 | 2;
     private const byte Acknowledgement = 1 << 3 | 2;
     private const byte Envelope = 2 << 3 | 2;
@@ -34,15 +35,15 @@ internal readonly ref struct FrameEnvelope
         Frame = frame;
     }
 
-    /// <summary>The path of the actor that it is for, with its address.</summary>
+    /// <summary>Gets the full path of the recipient actor, including its address.</summary>
     public ReadOnlySpan<byte> To { get; }
 
-    /// <summary>The path of the sender; empty for none.</summary>
+    /// <summary>Gets the path of the sender, or an empty span if there is no sender.</summary>
     public ReadOnlySpan<byte> From { get; }
 
     public ReadOnlySpan<byte> Frame { get; }
 
-    /// <summary>Whether Akka wrote a message for an actor, and not one of its own about the association.</summary>
+    /// <summary>Returns true if a message is addressed to an actor, and false for a control message of Akka.Remote.</summary>
     public static bool IsForActor(ReadOnlySpan<byte> message)
     {
         if (!Take(ref message, Payload, out var payload))
@@ -51,7 +52,9 @@ internal readonly ref struct FrameEnvelope
         return !payload.IsEmpty && payload[0] == Envelope;
     }
 
-    /// <summary>Builds a message, in an array of the shared pool up to <see cref="MostPooled"/>.</summary>
+    /// <summary>
+    /// Encodes a frame in an envelope. The array is rented from the shared pool if the size is at most <see cref="MostPooled"/>.
+    /// </summary>
     public static ArraySegment<byte> Write(ReadOnlySpan<byte> to, ReadOnlySpan<byte> from, ReadOnlySpan<byte> frame)
     {
         var serializer = SizeOf(FrameSerializer.Number);
@@ -75,12 +78,13 @@ internal readonly ref struct FrameEnvelope
             Put(ref rest, Path, from);
         }
         rest[0] = Sequence;
-        BinaryPrimitives.WriteUInt64LittleEndian(rest[1..], ulong.MaxValue); // no system message
+        // This sequence number marks the message as not being a system message.
+        BinaryPrimitives.WriteUInt64LittleEndian(rest[1..], ulong.MaxValue);
         return message;
     }
 
-    /// <summary>Reads a message that holds a frame and nothing else.</summary>
-    /// <returns>False for all others: they are Akka's.</returns>
+    /// <summary>Decodes a message that contains exactly one frame and no other data.</summary>
+    /// <returns>False for any other message, which Akka.Remote must decode instead.</returns>
     public static bool TryRead(ReadOnlySpan<byte> message, out FrameEnvelope read)
     {
         read = default;
@@ -134,7 +138,7 @@ internal readonly ref struct FrameEnvelope
         rest = rest[bytes.Length..];
     }
 
-    // The field that comes next, if it is this one.
+    // Reads the next length-delimited field if it has the given tag.
     private static bool Take(scoped ref ReadOnlySpan<byte> rest, byte key, out ReadOnlySpan<byte> bytes)
     {
         bytes = default;

@@ -3,9 +3,11 @@ using Akka.Actor;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>An actor of another system: frames go to it on the short way, whatever else by Akka.</summary>
-/// <param name="ways">Those of this system.</param>
-/// <param name="actor">As Akka has it.</param>
+/// <summary>
+/// A reference to a remote actor that sends frames over the fast path and all other messages through Akka.Remote.
+/// </summary>
+/// <param name="ways">The fast path of the local actor system.</param>
+/// <param name="actor">Akka's unwrapped reference to the remote actor.</param>
 internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
 {
     private readonly byte[] _path = PathOfRecipient(actor);
@@ -21,8 +23,10 @@ internal sealed class FrameRef(FrameWays ways, IActorRef actor) : ActorRefBase
     /// <summary>Returns the path of a remote actor as an envelope contains it.</summary>
     public static byte[] PathOfRecipient(IActorRef remote) => Encoding.UTF8.GetBytes(remote.Path.ToSerializationFormat());
 
-    /// <summary>Sends a frame on the short way; false where Akka has to take it.</summary>
-    /// <remarks>What Akka was given before must not be overtaken: coordinators drop what comes out of order.</remarks>
+    /// <summary>Sends a frame over the fast path. Returns false if the frame must go through Akka.Remote instead.</summary>
+    /// <remarks>
+    /// A frame must not overtake frames that are still queued in Akka.Remote, because coordinators drop reordered messages.
+    /// </remarks>
     public bool TryWrite(ReadOnlySpan<byte> frame, IActorRef? sender) =>
         _isEnabled
         && ways.HandleTo(actor.Path.Address) is { TakesFrames: true } handle

@@ -1,49 +1,56 @@
-// MessageGuard.cs - what a peer may say to Akka. A client: who it is, heartbeats, goodbye, and messages to a few paths in a few
-// serializations. A member: anything, but only in the serializations that a node uses, never a system message, and only in its
-// own name. Everything else is dropped before Akka sees it: system messages (a remote watch or stop), other serializers, names of
-// types, which Akka would look up and load, and the name of another peer as the sender, or with which an association is taken
-// over.
+// Filters the messages of a peer before Akka.Remote decodes them.
 //
-// Reads Akka's own protocol (protobuf: AkkaProtocolMessage in WireFormats.proto, SelectionEnvelope in ContainerFormats.proto of
-// Akka.Remote) as strictly as possible: a field that is unknown, or there twice, is refused, so that Akka can't read it in
-// another way.
+// A client may send Akka's handshake, heartbeat and disassociate messages, and messages to the allowed actor paths with the
+// allowed serializers. A member may send to any path, but only with the serializers that nodes use. The filter drops system
+// messages (such as a remote watch or stop), other serializers, type names that Akka would load, and messages or handshakes that
+// impersonate another peer.
+//
+// The filter parses Akka's protobuf messages (AkkaProtocolMessage in WireFormats.proto and SelectionEnvelope in
+// ContainerFormats.proto) strictly. Unknown and duplicate fields are rejected, so that Akka cannot interpret a message
+// differently.
 using System.Text;
 using Akka.Actor;
 
 namespace Firecloud.Transport.Remoting;
 
-/// <summary>Why a message is dropped.</summary>
+/// <summary>The reason why a received message is dropped.</summary>
 internal enum MessageError
 {
     None,
-    NotAllowed, // a path, a serialization or a type that is not for this peer, or what this transport can't read
-    SystemMessage, // Akka's watch, stop, deployment, or an acknowledgement of such
-    ForeignSender, // in the name of another peer
+    // The message is malformed, or uses an actor path, serializer or type that the peer is not allowed to use.
+    NotAllowed,
+    // The message is an Akka system message (watch, stop or deploy) or an acknowledgement of a system message.
+    SystemMessage,
+    ForeignSender, // The message claims to come from another peer.
 }
 
-/// <summary>What peers of a class may say.</summary>
-/// <param name="paths">Paths of actors without address, for example /user/service; empty: any.</param>
-/// <param name="serializers">Akka's numbers of serializers; empty: any.</param>
-/// <param name="manifests">Manifests that may come with them. Where a serializer has no list of its own, Akka takes a manifest
-/// for the name of a type, looks it up and loads what it needs.</param>
+/// <summary>Defines the messages that a class of peers, such as clients or members, may send.</summary>
+/// <param name="paths">
+/// The allowed actor paths without an address, for example /user/service. An empty list allows every path.
+/// </param>
+/// <param name="serializers">The allowed Akka serializer IDs. An empty list allows every serializer.</param>
+/// <param name="manifests">
+/// The allowed serializer manifests. Manifests are restricted because Akka may interpret a manifest as a type name and load that
+/// type.
+/// </param>
 internal sealed class MessageRights(IEnumerable<string> paths, IEnumerable<int> serializers, IEnumerable<string> manifests)
 {
     private readonly byte[][] _paths = [.. paths.Select(Encoding.ASCII.GetBytes)];
     private readonly int[] _serializers = [.. serializers];
     private readonly byte[][] _manifests = [.. manifests.Select(Encoding.ASCII.GetBytes)];
 
-    /// <summary>Whether system messages may come.</summary>
+    /// <summary>Gets whether the peer may send Akka system messages.</summary>
     public bool SystemMessages { get; init; }
 
-    /// <summary>Whether messages may come in the name of others than the peer itself.</summary>
+    /// <summary>Gets whether the peer may send messages whose sender has another peer's address.</summary>
     public bool ForeignSenders { get; init; }
 
-    /// <summary>Whether there is nothing to check.</summary>
+    /// <summary>Gets whether all messages are allowed, so that no filtering is needed.</summary>
     public bool IsAnything => SystemMessages && ForeignSenders && _paths.Length == 0 && _serializers.Length == 0;
 
-    /// <summary>Whether content may come so.</summary>
-    /// <param name="serializer">Its number.</param>
-    /// <param name="manifest">Empty for none.</param>
+    /// <summary>Returns true if a payload with the given serializer and manifest is allowed.</summary>
+    /// <param name="serializer">The Akka serializer ID.</param>
+    /// <param name="manifest">The serializer manifest, or an empty span if there is none.</param>
     public bool Content(ulong serializer, ReadOnlySpan<byte> manifest)
     {
         if (_serializers.Length == 0)
@@ -53,7 +60,9 @@ internal sealed class MessageRights(IEnumerable<string> paths, IEnumerable<int> 
         return manifest.IsEmpty || IsOneOf(_manifests, manifest);
     }
 
-    /// <summary>Whether a whole path, such as akka.udp://system@host:1/user/service#12, is one of those allowed.</summary>
+    /// <summary>
+    /// Returns true if a full actor path, such as akka.udp://system@host:1/user/service#12, is an allowed recipient.
+    /// </summary>
     public bool Path(ReadOnlySpan<byte> path)
     {
         if (_paths.Length == 0)
@@ -83,15 +92,17 @@ internal sealed class MessageRights(IEnumerable<string> paths, IEnumerable<int> 
     }
 }
 
-/// <summary>The rights of one peer.</summary>
-/// <param name="rights">What it may say.</param>
-/// <param name="peer">Its address, as it proved it.</param>
+/// <summary>Checks the messages of one peer against that peer's permissions.</summary>
+/// <param name="rights">The permissions of the peer.</param>
+/// <param name="peer">The authenticated Akka address of the peer.</param>
 internal sealed class MessageGuard(MessageRights rights, Address peer)
 {
-    private const ulong NoSequence = ulong.MaxValue; // Akka's mark of a message that is no system message
-    private const ulong Containers = 6; // Akka's serializer of selections, which hold content with its serializer
+    // The sequence number that Akka uses for messages that are not system messages.
+    private const ulong NoSequence = ulong.MaxValue;
+    // The ID of Akka's serializer for actor selections, which wrap a payload that has its own serializer.
+    private const ulong Containers = 6;
 
-    // Akka's acknowledgement up to number -1: field 1, 8 bytes.
+    // Akka's cumulative acknowledgement of sequence number -1 (field 1, 8 bytes), which acknowledges no message.
     private static ReadOnlySpan<byte> NothingCame => [0x09, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff];
 
     private readonly byte[] _root = Encoding.UTF8.GetBytes($"{peer}/");
@@ -99,20 +110,20 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
     private readonly byte[] _host = Encoding.UTF8.GetBytes(peer.Host ?? "");
     private readonly ulong _port = (ulong)(peer.Port ?? 0);
 
-    /// <summary>What a peer did, for people; without a subject.</summary>
-    /// <param name="error">Why its message is dropped.</param>
-    /// <param name="isClient">What it is.</param>
+    /// <summary>Returns a description of a violation, to be appended to the peer's name in a log message.</summary>
+    /// <param name="error">The reason why the message was dropped.</param>
+    /// <param name="isClient">True if the peer authenticated as a client.</param>
     public static string Words(MessageError error, bool isClient) =>
         error switch
         {
-            MessageError.SystemMessage => "sends a system message of Akka (watch or stop), which this node takes from nobody",
-            MessageError.ForeignSender => "sends a message in the name of another",
-            _ when isClient => "proved only the clients' secret and sends what only members may",
-            _ => "sends what no node sends: another serialization, or the name of a type",
+            MessageError.SystemMessage => "sent an Akka system message (watch or stop), which this node does not accept",
+            MessageError.ForeignSender => "sent a message with the sender address of another peer",
+            _ when isClient => "authenticated with a client secret but sent a message that only members may send",
+            _ => "sent a message with a serializer or type name that is not allowed",
         };
 
-    /// <summary>Whether one of the peer's messages may go to Akka.</summary>
-    /// <param name="message">As Akka's protocol has it.</param>
+    /// <summary>Checks whether a message from the peer may be passed to Akka, and returns the reason if it may not.</summary>
+    /// <param name="message">The message in the Akka.Remote wire format.</param>
     public MessageError Check(ReadOnlySpan<byte> message)
     {
         var fields = new ProtoReader(message);
@@ -143,7 +154,7 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
         var seen = 0u;
         while (fields.Next(ref seen))
         {
-            // 1: the command, any. 2: who it is.
+            // Field 1 is the command, which may have any value. Field 2 is the handshake information that identifies the peer.
             if (fields.Field == 1 && !fields.IsBytes)
                 continue;
             if (fields.Field != 2 || !fields.IsBytes)
@@ -193,8 +204,9 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
         return fields.AtEnd && (seen & 0b1110) == 0b1110;
     }
 
-    // 1: an acknowledgement of system messages; one of what was never sent makes Akka give up on the peer. But that nothing has
-    // come yet each says whose session begins anew. 2: a message.
+    // Field 1 acknowledges system messages, and field 2 is the message envelope. Acknowledgements are rejected because Akka
+    // abandons a peer that acknowledges a message that was never sent. The empty acknowledgement is allowed because every peer
+    // sends it when a session restarts.
     private MessageError Container(ReadOnlySpan<byte> container)
     {
         var fields = new ProtoReader(container);
@@ -230,7 +242,7 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
             if (error != MessageError.None)
                 return error;
         }
-        // A sequence number that is not there is 0, and so one of a system message.
+        // A missing sequence number defaults to 0, which Akka treats as a system message.
         if (!rights.SystemMessages && (seen & 1 << 5) == 0)
             return MessageError.SystemMessage;
         return End(fields.AtEnd && (seen & 0b110) == 0b110);
@@ -286,7 +298,7 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
         return serializer != Containers || Selection(content);
     }
 
-    // 1: the content, with a serializer of its own. 2, as often as it likes: the steps of the path.
+    // Field 1 is the payload, which has its own serializer. Field 2 is repeated and holds the elements of the selection path.
     private bool Selection(ReadOnlySpan<byte> selection)
     {
         var fields = new ProtoReader(selection);
@@ -298,7 +310,7 @@ internal sealed class MessageGuard(MessageRights rights, Address peer)
             seen = 0;
             if (fields.Field == 2)
                 continue;
-            // Content within content, again and again, would be a way to exhaust the stack.
+            // Reject nested selections, because an attacker could use deep nesting to overflow the stack.
             if (++contents > 1 || !IsPlain(fields.Bytes) || !Payload(fields.Bytes))
                 return false;
         }

@@ -1,4 +1,5 @@
-// ProtoReader.cs - the fields of one protobuf message (Encoding, protobuf.dev), without copies: varints, fixed numbers, bytes.
+// Reads the fields of one protobuf message without copying (see "Encoding" on protobuf.dev). Varint, 64-bit and length-delimited
+// fields are supported.
 using System.Buffers.Binary;
 
 namespace Firecloud.Transport.Remoting;
@@ -8,22 +9,24 @@ internal ref struct ProtoReader(ReadOnlySpan<byte> message)
     private ReadOnlySpan<byte> _rest = message;
     private bool _failed;
 
-    /// <summary>Number of the field, 1 to 31: none of the messages that are read has more.</summary>
+    /// <summary>Gets the current field number, from 1 to 31. The supported messages have no higher field numbers.</summary>
     public int Field { get; private set; }
 
-    /// <summary>Whether the field is <see cref="Bytes"/>, else it is a <see cref="Number"/>.</summary>
+    /// <summary>
+    /// Gets whether the value of the current field is in <see cref="Bytes"/>. Otherwise, the value is in <see cref="Number"/>.
+    /// </summary>
     public bool IsBytes { get; private set; }
 
     public ReadOnlySpan<byte> Bytes { get; private set; }
 
     public ulong Number { get; private set; }
 
-    /// <summary>Whether everything was read and made sense.</summary>
+    /// <summary>Gets whether the entire message was read without an error.</summary>
     public readonly bool AtEnd => !_failed && _rest.IsEmpty;
 
     /// <summary>Reads the next field.</summary>
-    /// <param name="seen">Fields so far, one bit each; a field may be there once.</param>
-    /// <returns>False at the end, and on the first thing that makes no sense.</returns>
+    /// <param name="seen">A bit mask of the field numbers read so far. A duplicate field is an error.</param>
+    /// <returns>False at the end of the message or if the data is malformed.</returns>
     public bool Next(ref uint seen)
     {
         if (_rest.IsEmpty || _failed)

@@ -1,5 +1,6 @@
-// UdpAssociationHandle.cs - an association as Akka sees it: the contract is in Akka's Transport.cs, what it really needs was
-// measured: Write must never throw or block, Disassociated comes once and last, messages that come before Akka listens wait.
+// Exposes an association to Akka.Remote. Akka's Transport.cs defines the contract. Experiments showed these requirements: Write
+// must never throw or block, Disassociated must be delivered exactly once as the last event, and messages that arrive before Akka
+// registers a listener must be buffered.
 using Akka.Actor;
 using Akka.Remote.Transport;
 using Firecloud.Transport.Sessions;
@@ -16,10 +17,12 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     private readonly FrameWays _ways;
     private readonly FrameDelivery _frames;
     private readonly Lock _gate = new();
-    private Queue<IHandleEvent>? _early = new(); // null once there is a listener
+    // Buffers events until Akka registers a listener, and is null afterwards.
+    private Queue<IHandleEvent>? _early = new();
     private IHandleEventListener? _listener;
     private long _earlyBytes;
-    private bool _isOpen; // for frames; only Akka's writer
+    // True once the handle is registered with the fast path. Only Akka's writer uses this field.
+    private bool _isOpen;
     private volatile bool _akkaWaits;
     private volatile bool _ended;
 
@@ -37,7 +40,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     {
         (_ways, _frames) = (ways, new FrameDelivery(ways));
         (_owner, _association, _maxMessageBytes, OpenedAtUs, _guard) = (owner, association, maxMessageBytes, nowUs, guard);
-        // Runs on the thread of the actor that completes it, so it only swaps the listener and hands over what waits.
+        // The continuation runs on the thread of the actor that completes the task, so it only sets the listener and delivers the
+        // buffered events.
         ReadHandlerSource.Task.ContinueWith(
             OnListener,
             CancellationToken.None,
@@ -46,10 +50,10 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         );
     }
 
-    /// <summary>Microseconds.</summary>
+    /// <summary>Gets the time at which the association was opened, in microseconds.</summary>
     public long OpenedAtUs { get; }
 
-    /// <summary>The frames for this association that wait inside Akka.Remote.</summary>
+    /// <summary>Gets the frames for this association that are queued inside Akka.Remote.</summary>
     public AkkaBacklog Backlog { get; } = new();
 
     public bool IsClaimed => ReadHandlerSource.Task.IsCompleted;
@@ -57,17 +61,17 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
     /// <inheritdoc/>
     public override bool Write(ByteString payload)
     {
-        // Akka checked its limit before it wrapped the message. More than the slack is a bug above; refusing would make Akka
-        // try for ever, so it is dropped and counted like any message that is too long.
+        // Akka checks its size limit before it adds the envelope, so a larger payload indicates a bug in a higher layer. Drop and
+        // count the payload, because Akka would retry a rejected write forever.
         if (payload.Length > _maxMessageBytes)
             return _owner.CountDropped();
-        // Akka tries again later.
+        // If the write is rejected, Akka retries it later.
         _akkaWaits = !_owner.Write(_association, payload.Memory, isFrame: false);
         if (_akkaWaits)
             return false;
         Backlog.OnWritten(payload.Span);
-        // Of two associations that were opened at the same time Akka reads only the one that the other side writes to. It
-        // acknowledges on either.
+        // If both endpoints open an association concurrently, Akka reads only from the association that the peer writes to, but
+        // acknowledges on both. The fast path therefore waits until Akka writes an actor message.
         if (!_isOpen && FrameEnvelope.IsForActor(payload.Span))
         {
             _isOpen = true;
@@ -78,23 +82,26 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         return true;
     }
 
-    /// <summary>Whether frames may go past Akka now.</summary>
-    /// <remarks>Not while Akka waits for room: they would take it, and what Akka holds would come too late or never.</remarks>
+    /// <summary>Gets whether frames may currently bypass Akka.Remote.</summary>
+    /// <remarks>
+    /// The value is false while Akka waits for buffer space, because fast path frames would consume that space and starve Akka's
+    /// queued messages.
+    /// </remarks>
     public bool TakesFrames => !_ended && !_akkaWaits && Backlog.IsEmpty;
 
-    /// <summary>See <see cref="FrameWays.HasRoom"/>.</summary>
-    /// <param name="maxBacklogBytes">The max number of bytes that may wait inside Akka.Remote.</param>
+    /// <summary>Returns true if the association can accept more data. See <see cref="FrameWays.HasRoom"/>.</summary>
+    /// <param name="maxBacklogBytes">The maximum number of bytes that may be queued inside Akka.Remote.</param>
     public bool HasRoom(long maxBacklogBytes) =>
         _ended || (!_akkaWaits && _association.Sender.HasRoom && Backlog.Bytes <= maxBacklogBytes);
 
-    /// <summary>Sends a message past Akka, from the calling thread.</summary>
-    /// <param name="message">Of <see cref="FrameEnvelope.Write"/>.</param>
-    /// <returns>False where only Akka can say what is to be done with it.</returns>
+    /// <summary>Sends a message from the calling thread, bypassing Akka.Remote.</summary>
+    /// <param name="message">A message created by <see cref="FrameEnvelope.Write"/>.</param>
+    /// <returns>False if the message was not accepted and must go through Akka.Remote.</returns>
     public bool TryWrite(ArraySegment<byte> message) =>
         message.Count <= _maxMessageBytes && _owner.Write(_association, message, isFrame: true);
 
     /// <inheritdoc/>
-    [Obsolete("Akka's own; use the overload with a reason")]
+    [Obsolete("Obsolete in Akka.Remote. Use the overload that takes a reason.")]
     public override void Disassociate()
     {
         lock (_gate)
@@ -119,7 +126,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
                 _listener.Notify(payload);
             else
             {
-                // Only handshakes come this early. A peer that sends more than one largest message is cut off.
+                // Only Akka's handshake messages are expected before a listener exists. Close the association if the peer sends
+                // more than twice the maximum message size.
                 _earlyBytes += message.Length;
                 if (_earlyBytes <= 2L * _maxMessageBytes)
                     _early!.Enqueue(payload);
@@ -131,7 +139,8 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
 
     public void Closed()
     {
-        // Unknown keeps Akka's resend state; Shutdown and Quarantined would drop or poison it.
+        // Report Unknown because it preserves Akka's resend state. Shutdown would discard that state, and Quarantined would block
+        // the peer.
         var end = new Disassociated(DisassociateInfo.Unknown);
         _ways.Remove(this);
         lock (_gate)
@@ -146,7 +155,9 @@ internal sealed class UdpAssociationHandle : AssociationHandle, IAssociationSink
         }
     }
 
-    /// <summary>By reference: two associations between the same addresses are normal and must not be mixed up.</summary>
+    /// <summary>
+    /// Compares by reference, because two distinct associations between the same addresses can exist at the same time.
+    /// </summary>
     public override bool Equals(object? obj) => ReferenceEquals(this, obj);
 
     /// <inheritdoc/>

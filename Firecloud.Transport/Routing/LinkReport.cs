@@ -1,33 +1,39 @@
-// LinkReport.cs - whom a member hears, and the payload of a probe, which carries the sender's report and all that it knows:
-//   count 1, then each report: member 1, age 2 (ms), hears 4 (a bit per member), boot 8, sequence 8; little-endian, 23 bytes.
-// The first report is the sender's. Ages travel along, so that a report dies everywhere at the same time however long it is
-// passed around.
+// Link-state reports and their encoding in link probes. A probe carries the sender's report first, followed by all other reports
+// that the sender knows.
+//
+// The payload is a 1-byte count followed by 23 little-endian bytes per report: member ID (1), age in milliseconds (2), inbound
+// link mask (4), boot ID (8) and sequence number (8). The age is forwarded with each report, so that the report expires on all
+// nodes at the same time.
 using System.Buffers.Binary;
 
 namespace Firecloud.Transport.Routing;
 
-/// <summary>What one member said of itself.</summary>
-/// <param name="Boot">Its process; greater for a later one as far as clocks allow.</param>
-/// <param name="Sequence">Greater for a later report of the same process.</param>
-/// <param name="Hears">Members whose datagrams reach it directly, a bit each.</param>
-/// <param name="BornAtUs">When it was made, on this node's clock, microseconds.</param>
+/// <summary>A link-state report, in which a member lists the members from which it receives datagrams directly.</summary>
+/// <param name="Boot">
+/// The ID of the reporting process. A later process has a greater ID unless the clock has moved backward.
+/// </param>
+/// <param name="Sequence">The sequence number, which increases with each report of the same process.</param>
+/// <param name="Hears">A bit mask of the members whose datagrams reach the reporting member directly.</param>
+/// <param name="BornAtUs">The creation time of the report on the local clock, in microseconds.</param>
 internal readonly record struct LinkReport(ulong Boot, long Sequence, uint Hears, long BornAtUs);
 
-/// <summary>Writes and reads the payload of probes.</summary>
+/// <summary>Encodes and decodes the payload of link probes.</summary>
 internal static class ProbePayload
 {
     private const int ReportSize = 23;
 
-    /// <summary>Members whose reports fit into the smallest datagram, with bits to spare.</summary>
+    /// <summary>
+    /// The maximum number of members. The reports of this many members fit into a datagram of the minimum size.
+    /// </summary>
     public const int MaxMembers = 31;
 
     public const int MaxSize = 1 + (MaxMembers * ReportSize);
 
-    /// <summary>Adds a report.</summary>
-    /// <param name="to">The payload; its first byte counts the reports.</param>
-    /// <param name="member">Whose it is.</param>
-    /// <param name="report">The report.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Appends a report to a probe payload.</summary>
+    /// <param name="to">The payload, whose first byte is the number of reports.</param>
+    /// <param name="member">The ID of the member that created the report.</param>
+    /// <param name="report">The report to append.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public static void Add(Span<byte> to, int member, in LinkReport report, long nowUs)
     {
         var at = to[(1 + (to[0] * ReportSize))..];
@@ -42,7 +48,7 @@ internal static class ProbePayload
 
     public static int Length(ReadOnlySpan<byte> payload) => 1 + (payload[0] * ReportSize);
 
-    /// <summary>Whether every field is in its range and no member is named twice.</summary>
+    /// <summary>Returns true if every field of a payload is in range and no member appears twice.</summary>
     public static bool IsValid(ReadOnlySpan<byte> payload, int sender, int members)
     {
         if (payload.IsEmpty || payload[0] == 0 || payload[0] > members || payload.Length != Length(payload))
@@ -60,7 +66,7 @@ internal static class ProbePayload
         return true;
     }
 
-    /// <summary>The report at a position of a valid payload.</summary>
+    /// <summary>Decodes the report at an index of a validated payload.</summary>
     public static (int Member, LinkReport Report) At(ReadOnlySpan<byte> payload, int index, long nowUs)
     {
         var at = payload[(1 + (index * ReportSize))..];

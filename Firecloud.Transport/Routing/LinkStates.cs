@@ -1,22 +1,25 @@
-// LinkStates.cs - which directed links work: u to v does if and only if v reports hearing u. "I hear you" is never taken for
-// "you hear me". Without I/O or clocks.
+// Tracks the state of the directed links between members. The link from u to v is up if and only if v reports receiving from u.
+// Links are never assumed to be symmetric. This code does no I/O and reads no clock.
 //
-// PACE     members probe less often while there is little to send (Router), and nobody is told. So silence is judged by the time
-//          between a member's last two reports.
-// WATCH    a report counts only while it is young: not refreshed for the expiry, it says nothing any more. Of one process only
-//          later reports are taken; of two processes the later one's, and an earlier one's only when the later fell silent.
+// An idle member sends probes less often without announcing the change (see Router). The link timeout of a member therefore
+// scales with the interval between its last two reports.
+//
+// A report expires unless it is refreshed. Reports of one process are ordered by sequence number. A report from an older process
+// is accepted only after the report of the newer process has expired.
 namespace Firecloud.Transport.Routing;
 
-/// <summary>Times in microseconds.</summary>
-/// <param name="IntervalUs">Between two probes to the same member, while there is work.</param>
-/// <param name="HearingWindowUs">Silence after which a member that probes so often is not heard any more.</param>
-/// <param name="HoldDownUs">How long a link that was broken must work before a route that works is left for it.</param>
+/// <summary>The timing parameters of link probing and routing, in microseconds.</summary>
+/// <param name="IntervalUs">The interval between link probes to the same member while the node is busy.</param>
+/// <param name="HearingWindowUs">
+/// The time without a datagram after which a link is considered down, at the normal probe interval.
+/// </param>
+/// <param name="HoldDownUs">The time for which a recovered link must stay up before it replaces a working route.</param>
 internal sealed record RouteSettings(long IntervalUs, long HearingWindowUs, long HoldDownUs)
 {
-    /// <summary>Between two probes when there has been little to send for long.</summary>
+    /// <summary>Gets the maximum interval between link probes, which applies after a long idle period.</summary>
     public long LongestIntervalUs => 4 * IntervalUs;
 
-    /// <summary>How far an interval may be from what is meant, so that members don't go on in step.</summary>
+    /// <summary>Gets the maximum jitter of the probe interval, which prevents members from probing in lockstep.</summary>
     public long SpreadUs => IntervalUs / 8;
 }
 
@@ -29,10 +32,10 @@ internal sealed class LinkStates
     private readonly RouteSettings _settings;
     private readonly long[] _heardAtUs;
     private readonly LinkReport[] _reports;
-    private readonly long[] _upSinceUs; // [from * count + to]
+    private readonly long[] _upSinceUs; // The time at which each link came up, indexed by from * Count + to.
     private readonly bool[] _wasUp;
     private readonly long[] _knownSinceUs;
-    private readonly long[] _windowUs; // silence after which a member is not heard any more, by its pace
+    private readonly long[] _windowUs; // The link timeout of each member, scaled to that member's probe interval.
 
     public LinkStates(int self, int count, RouteSettings settings)
     {
@@ -52,30 +55,37 @@ internal sealed class LinkStates
 
     public int Count { get; }
 
-    /// <summary>Members heard directly, a bit each.</summary>
+    /// <summary>Gets a bit mask of the members from which this node receives datagrams directly.</summary>
     public uint Heard { get; private set; }
 
     public bool IsUp(int from, int to) => _upSinceUs[(from * Count) + to] != Down;
 
-    /// <summary>Up, and steadily so since hold-down ago or since it was first seen.</summary>
+    /// <summary>Returns true if a link has been up for the hold-down time or has never failed since it was first seen.</summary>
     public bool IsSteady(int from, int to, long nowUs) =>
         IsUp(from, to) && nowUs - _upSinceUs[(from * Count) + to] >= _settings.HoldDownUs;
 
-    /// <summary>Whether a member's report is young enough to count.</summary>
+    /// <summary>Returns true if this node has an unexpired report from a member.</summary>
     public bool IsKnown(int member) => _knownSinceUs[member] != Never;
 
-    /// <summary>Since when without a break, microseconds.</summary>
+    /// <summary>
+    /// Returns the time since which this node has continuously had an unexpired report from a member, in microseconds.
+    /// </summary>
     public long KnownSinceUs(int member) => _knownSinceUs[member];
 
     public LinkReport ReportOf(int member) => _reports[member];
 
-    /// <summary>A datagram that came directly from a member, and is no copy of an older one. Any thread.</summary>
+    /// <summary>Records that a non-duplicate datagram arrived directly from a member. This method is thread-safe.</summary>
     public void OnHeard(int member, long nowUs) => Volatile.Write(ref _heardAtUs[member], nowUs);
 
-    /// <summary>Whether a datagram came directly from a member since a time, microseconds. Any thread.</summary>
+    /// <summary>
+    /// Returns true if a datagram arrived directly from a member after the given time in microseconds. This method is
+    /// thread-safe.
+    /// </summary>
     public bool HasHeardSince(int member, long sinceUs) => Volatile.Read(ref _heardAtUs[member]) > sinceUs;
 
-    /// <summary>This process was stopped: silence in that time means nothing.</summary>
+    /// <summary>
+    /// Shifts all timestamps by the duration of a local process pause, so that the pause does not cause link timeouts.
+    /// </summary>
     public void Excuse(long us)
     {
         for (var member = 0; member < Count; member++)
@@ -86,8 +96,8 @@ internal sealed class LinkStates
         }
     }
 
-    /// <summary>Takes a report if it is newer than what is known of its member.</summary>
-    /// <returns>Whether it was.</returns>
+    /// <summary>Stores a member's report if it is newer than the current report.</summary>
+    /// <returns>True if the report was stored.</returns>
     public bool Take(int member, in LinkReport report, long nowUs)
     {
         var known = _reports[member];
@@ -98,13 +108,14 @@ internal sealed class LinkStates
             return false;
         if (!sameBoot)
         {
-            // A new process: that it hears somebody for the first time is no recovery of a broken link.
+            // The member has restarted. Its inbound links count as new rather than recovered, so the hold-down time does not
+            // apply.
             for (var from = 0; from < Count; from++)
                 _wasUp[(from * Count) + member] = false;
         }
         if (!sameBoot || !IsKnown(member))
             _knownSinceUs[member] = nowUs;
-        // It shrinks little by little: after a pause of this process several reports are read together.
+        // Reduce the timeout gradually, because several reports are read at the same time after a local process pause.
         _windowUs[member] = sameBoot
             ? Math.Max(
                 WindowFor((report.BornAtUs - known.BornAtUs) / (report.Sequence - known.Sequence)),
@@ -115,16 +126,18 @@ internal sealed class LinkStates
         return true;
     }
 
-    /// <summary>Lets time pass, and works out the links anew.</summary>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <param name="datagramsWait">Datagrams wait to be read: they may hold the sign of life that is missing.</param>
-    /// <returns>Whether any link changed.</returns>
+    /// <summary>Applies timeouts and report expiry, and recomputes the state of all links.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="datagramsWait">
+    /// True if the socket has unread datagrams, which may come from a member that is about to time out.
+    /// </param>
+    /// <returns>True if the state of any link changed.</returns>
     public bool Refresh(long nowUs, bool datagramsWait)
     {
         var heard = 0u;
         for (var member = 0; member < Count; member++)
         {
-            // Patience keeps a member; it does not bring one back.
+            // Unread datagrams extend the timeout of a link that is up, but do not restore a link that is already down.
             var patient = datagramsWait && (Heard >> member & 1) != 0;
             var windowUs = patient ? 2 * _windowUs[member] : _windowUs[member];
             if (member != _self && nowUs - Volatile.Read(ref _heardAtUs[member]) < windowUs)
@@ -143,7 +156,7 @@ internal sealed class LinkStates
         return changed;
     }
 
-    /// <summary>When the next silence would count, microseconds.</summary>
+    /// <summary>Returns the time of the next link timeout or report expiry, in microseconds.</summary>
     public long NextExpiryUs()
     {
         var nextUs = long.MaxValue;
@@ -158,13 +171,13 @@ internal sealed class LinkStates
         return nextUs;
     }
 
-    // Age at which a report says nothing any more: it may have been passed on twice, and one probe lost each time.
+    // A report expires after two link timeouts, because it may be forwarded twice and a probe may be lost on each hop.
     private long ExpiryUs(int member) => 2 * _windowUs[member];
 
-    // As many probes of that pace may be missing as of the usual one.
+    // Scales the link timeout so that the same number of probes may be lost at any probe interval.
     private long WindowFor(long intervalUs)
     {
-        // The next one may take a quarter longer.
+        // If the member is slowing down, its next probe interval may be 25 % longer.
         var isSlowing = intervalUs > _settings.IntervalUs + (2 * _settings.SpreadUs);
         var paceUs = isSlowing ? Math.Min(intervalUs * 5 / 4, _settings.LongestIntervalUs) : _settings.IntervalUs;
         return _settings.HearingWindowUs * paceUs / _settings.IntervalUs;

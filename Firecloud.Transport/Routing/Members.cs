@@ -1,7 +1,8 @@
-// Members.cs - the members of the cluster as the transport knows them: number, name, address. Clients have no number.
+// The transport's view of the cluster members: member ID, name and resolved address. Clients have no member ID.
 //
-// IDS      the header's ids are the number and, above it, 11 bits of a hash of the whole list: nodes with other lists see each
-//          other's ids as those of strangers, so that they talk directly or not at all, but never to the wrong one.
+// The 16-bit ID in a datagram header holds the member ID in the low 5 bits and a hash of the member list in the high 11 bits.
+// Nodes with different member lists therefore treat each other as non-members and communicate only directly, so that a datagram
+// is never relayed to the wrong node.
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -32,18 +33,18 @@ internal sealed class Members
         _list = (int)(hash & 0x7FF);
     }
 
-    /// <summary>"host:port" by number; empty where no member is.</summary>
+    /// <summary>Gets the "host:port" name of each member, indexed by member ID. The name of a vacant slot is empty.</summary>
     public IReadOnlyList<string> Names { get; }
 
-    /// <summary>This node's number.</summary>
+    /// <summary>Gets the member ID of this node.</summary>
     public int Self { get; }
 
     public int Count => Names.Count;
 
-    /// <summary>The list, if this node is in it.</summary>
-    /// <param name="names">"host:port" in lower case, in the same order on every member.</param>
-    /// <param name="self">This node's.</param>
-    /// <returns>Null for a node that is no member.</returns>
+    /// <summary>Creates the member table if the list contains this node.</summary>
+    /// <param name="names">The lowercase "host:port" names of the members, in the same order on every member.</param>
+    /// <param name="self">The "host:port" name of this node.</param>
+    /// <returns>The member table, or null if this node is not a member.</returns>
     public static Members? Of(IReadOnlyList<string> names, string self)
     {
         for (var i = 0; i < names.Count; i++)
@@ -54,19 +55,19 @@ internal sealed class Members
         return null;
     }
 
-    /// <summary>What the header says for a member.</summary>
+    /// <summary>Returns the ID that represents a member in datagram headers.</summary>
     public ushort IdOf(int number) => number < 0 ? DatagramHeader.Unnumbered : (ushort)(_list << NumberBits | number);
 
-    /// <summary>The member of an id of the header.</summary>
-    /// <returns>-1 for an id of a stranger or of another list.</returns>
+    /// <summary>Converts an ID from a datagram header to a member ID.</summary>
+    /// <returns>The member ID, or -1 if the header ID belongs to a non-member or to a different member list.</returns>
     public int ById(ushort id)
     {
         var number = id & ((1 << NumberBits) - 1);
         return id >> NumberBits == _list && number < Count ? number : -1;
     }
 
-    /// <summary>The member of an address (PeerKey).</summary>
-    /// <returns>-1 for none.</returns>
+    /// <summary>Returns the ID of the member whose address has the given peer key.</summary>
+    /// <returns>The member ID, or -1 if no member has that address.</returns>
     public int ByKey(ulong key)
     {
         for (var i = 0; i < _places.Length; i++)
@@ -77,8 +78,8 @@ internal sealed class Members
         return -1;
     }
 
-    /// <summary>Where a member listens.</summary>
-    /// <returns>False while its name is not resolved.</returns>
+    /// <summary>Gets the resolved address of a member.</summary>
+    /// <returns>False if the member's host name has not been resolved yet.</returns>
     public bool TryGet(int number, out IPEndPoint endPoint, out SocketAddress target, out ulong key)
     {
         var place = Volatile.Read(ref _places[number]);
@@ -96,8 +97,8 @@ internal sealed class Members
         Volatile.Write(ref _places[number], new Place(endPoint, target, PeerKey.Of(target)));
     }
 
-    /// <summary>Looks up the names of members that are not known, or not heard.</summary>
-    /// <param name="heard">Members heard, a bit each.</param>
+    /// <summary>Resolves the host names of all members except those in the given mask.</summary>
+    /// <param name="heard">A bit mask of the members to skip, usually those whose direct link is up.</param>
     public async Task ResolveAsync(uint heard)
     {
         for (var i = 0; i < Count; i++)
@@ -119,7 +120,7 @@ internal sealed class Members
             }
             catch (SocketException)
             {
-                // Not known now: asked again later.
+                // Ignore the DNS failure, because the lookup is retried periodically.
             }
         }
     }

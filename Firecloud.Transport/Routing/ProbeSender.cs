@@ -3,14 +3,14 @@ using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Routing;
 
-/// <summary>Sends this member's probes to all others, directly. The timer thread's.</summary>
-/// <param name="node">Whose they are.</param>
-/// <param name="members">Who gets them.</param>
+/// <summary>Sends this member's link probes directly to all other members. Only the timer thread uses this class.</summary>
+/// <param name="node">The local node.</param>
+/// <param name="members">The members that receive the probes.</param>
 internal sealed class ProbeSender(UdpNode node, Members members)
 {
-    /// <summary>Sends one to each, all together.</summary>
-    /// <param name="datagram">The payload in its place, with room for header and trailer.</param>
-    /// <param name="sequence">Number of this round.</param>
+    /// <summary>Sends a link probe to every other member in one batch.</summary>
+    /// <param name="datagram">A buffer that contains the probe payload and has space for the header and the trailer.</param>
+    /// <param name="sequence">The sequence number of this round of probes.</param>
     public void Send(Span<byte> datagram, long sequence)
     {
         var pass = node.Network.Sender.BeginPass();
@@ -26,7 +26,7 @@ internal sealed class ProbeSender(UdpNode node, Members members)
 
     private void SendEach(Span<byte> datagram, long sequence)
     {
-        // The seal may work in place, and each has another destination: every one from the plain payload.
+        // Keep a copy of the plaintext, because the datagram is encrypted in place and each destination needs its own header.
         Span<byte> plain = stackalloc byte[datagram.Length];
         datagram.CopyTo(plain);
         for (var member = 0; member < members.Count; member++)
@@ -41,8 +41,8 @@ internal sealed class ProbeSender(UdpNode node, Members members)
         }
     }
 
-    // While secrets are changed a member may have another one than this node's first: its session tells which; until there is
-    // one, all take turns.
+    // During a secret rotation, a member may not have this node's first secret. Use the secret of the session with that member,
+    // or cycle through all secrets if there is no session.
     private SecretKey? SecretFor(ulong key, long sequence)
     {
         if (node.Settings.Ring is not { } ring)

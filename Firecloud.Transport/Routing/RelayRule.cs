@@ -1,7 +1,7 @@
-// RelayRule.cs - whether a datagram for somebody else is passed on, and to whom. It can't be read here and isn't tried to.
+// Decides whether a datagram for another member is relayed, and to which next hop. A relay does not decrypt the datagram.
 //
-// WATCH    only members send through members: the source must be a member's address, origin and destination members. Each relay
-//          lowers what is left of the way (RoutePath.cs), so nothing is passed on more than twice.
+// Only members may use relays, so the source address, the origin and the destination must all belong to members. Each relay
+// shortens the remaining route (see RoutePath), so a datagram is relayed at most twice.
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Routing;
@@ -13,9 +13,9 @@ internal enum RelayVerdict
     OverRate,
 }
 
-/// <summary>Decides for one member; one thread.</summary>
-/// <param name="self">This member's number.</param>
-/// <param name="bytesPerSecond">Bytes per second that are passed on; a tenth of it at once.</param>
+/// <summary>Validates and rate-limits the datagrams that this member relays. This class is not thread-safe.</summary>
+/// <param name="self">The member ID of this node.</param>
+/// <param name="bytesPerSecond">The maximum relay rate in bytes per second. The burst size is a tenth of this value.</param>
 internal sealed class RelayRule(int self, long bytesPerSecond)
 {
     private const long SecondUs = 1_000_000;
@@ -24,23 +24,23 @@ internal sealed class RelayRule(int self, long bytesPerSecond)
     private long _leftBytes = bytesPerSecond == 0 ? 0 : Math.Max(bytesPerSecond / 10, DatagramHeader.MaxDatagram);
     private long _filledAtUs = long.MinValue;
 
-    /// <summary>Who gets a datagram next.</summary>
-    /// <param name="hops">The hops byte; not <see cref="RoutePath.Arrived"/>.</param>
-    /// <param name="destination">Member number.</param>
+    /// <summary>Returns the member ID of a datagram's next hop.</summary>
+    /// <param name="hops">The hops field of the header, which must not be <see cref="RoutePath.Arrived"/>.</param>
+    /// <param name="destination">The member ID of the final destination.</param>
     public static int Next(byte hops, int destination) => hops == RoutePath.LastRelay ? destination : hops - RoutePath.ToRelay;
 
-    /// <summary>The hops byte that it gets.</summary>
+    /// <summary>Returns the value of the hops field for the relayed datagram.</summary>
     public static byte HopsAfter(byte hops) => hops == RoutePath.LastRelay ? RoutePath.Arrived : RoutePath.LastRelay;
 
-    /// <summary>Judges a datagram whose destination is another member.</summary>
-    /// <param name="kind">The header's kind.</param>
-    /// <param name="hops">The header's hops.</param>
-    /// <param name="source">Member whose address it came from; -1 for none.</param>
-    /// <param name="origin">Member that made it; -1 for none.</param>
-    /// <param name="destination">Member that it is for; -1 for none.</param>
-    /// <param name="members">Number of members.</param>
-    /// <param name="length">Bytes.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Decides whether to relay a datagram that is addressed to another member.</summary>
+    /// <param name="kind">The datagram kind from the header.</param>
+    /// <param name="hops">The hops field from the header.</param>
+    /// <param name="source">The ID of the member from whose address the datagram arrived, or -1 for a non-member.</param>
+    /// <param name="origin">The ID of the member that created the datagram, or -1 for a non-member.</param>
+    /// <param name="destination">The ID of the destination member, or -1 for a non-member.</param>
+    /// <param name="members">The number of member slots.</param>
+    /// <param name="length">The size of the datagram in bytes.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public RelayVerdict Judge(
         DatagramKind kind,
         byte hops,

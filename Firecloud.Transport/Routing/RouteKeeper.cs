@@ -1,6 +1,6 @@
-// RouteKeeper.cs - drives the router of a node that is a member: probes come and go, and who is concerned hears of changes.
+// Hosts the router on a cluster member: exchanges link probes and publishes route changes.
 //
-// LOCK     the router's, which only the receive thread and the timer thread take; senders read its table.
+// Only the receive thread and the timer thread take the router lock. Senders read the routing table without a lock.
 using System.Net;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
@@ -10,18 +10,23 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Transport.Routing;
 
 /// <summary>Keeps the routes to the other members up to date.</summary>
-/// <param name="node">Whose routes they are.</param>
-/// <param name="members">Who they lead to.</param>
-/// <param name="router">Chooses them.</param>
+/// <param name="node">The local node.</param>
+/// <param name="members">The cluster members.</param>
+/// <param name="router">The router that computes the routes.</param>
 internal sealed class RouteKeeper(UdpNode node, Members members, Router router)
 {
-    /// <summary>How often names of members that are not heard are looked up again, microseconds.</summary>
+    /// <summary>
+    /// The interval, in microseconds, at which the host names of members without a working direct link are resolved again.
+    /// </summary>
     private const long ResolveIntervalUs = 5_000_000;
 
-    /// <summary>Datagrams per second from which on there is work. What idle members tell each other are some fifty.</summary>
+    /// <summary>
+    /// The send rate, in datagrams per second, above which the node is considered busy. Idle members send about 50 datagrams per
+    /// second.
+    /// </summary>
     private const long BusyRate = 200;
 
-    /// <summary>How often they are counted, microseconds.</summary>
+    /// <summary>The interval at which the send rate is measured, in microseconds.</summary>
     private const long CountIntervalUs = 100_000;
 
     private readonly Lock _gate = new();
@@ -31,18 +36,18 @@ internal sealed class RouteKeeper(UdpNode node, Members members, Router router)
     private long _counted;
     private long _changes;
 
-    /// <summary>Changes of routes.</summary>
+    /// <summary>Gets the number of route changes.</summary>
     public long Changes => Interlocked.Read(ref _changes);
 
-    /// <summary>A probe came. The receive thread's.</summary>
-    /// <param name="header">Its header.</param>
-    /// <param name="secret">The one that sealed it; null without any.</param>
-    /// <param name="payload">What it says.</param>
-    /// <param name="from">Where it came from.</param>
+    /// <summary>Processes a received link probe. Only the receive thread calls this method.</summary>
+    /// <param name="header">The header of the probe.</param>
+    /// <param name="secret">The secret that authenticated the probe, or null if no secret is configured.</param>
+    /// <param name="payload">The decrypted payload, which contains the link-state reports.</param>
+    /// <param name="from">The source address of the probe.</param>
     public void OnProbe(in DatagramHeader header, SecretKey? secret, ReadOnlySpan<byte> payload, SocketAddress from)
     {
         var sender = node.Network.MemberOf(PeerKey.Of(from));
-        // A client may send from a member's address when the member is down.
+        // Check the secret as well as the address, because a client can use a member's address while that member is down.
         var isClient = secret is { IsClients: true };
         if (isClient || sender < 0 || sender != members.ById(header.Origin) || sender == members.Self)
         {
@@ -65,10 +70,10 @@ internal sealed class RouteKeeper(UdpNode node, Members members, Router router)
             node.Refusals.Count(DatagramError.Malformed, from, MonotonicClock.NowUs);
     }
 
-    /// <summary>Does what is due. The timer thread's.</summary>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="excuseUs">How long this process was stopped, microseconds; 0 normally.</param>
-    /// <returns>When there is something to do next, microseconds.</returns>
+    /// <summary>Sends link probes and updates the routes when they are due. Only the timer thread calls this method.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="excuseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
+    /// <returns>The time at which this method must be called next, in microseconds.</returns>
     public long OnTimer(long nowUs, long excuseUs)
     {
         Span<byte> datagram = stackalloc byte[DatagramHeader.Size + ProbePayload.MaxSize + node.Handshakes.Overhead];
@@ -100,7 +105,8 @@ internal sealed class RouteKeeper(UdpNode node, Members members, Router router)
         var elapsedUs = nowUs - _countedAtUs;
         if (elapsedUs < CountIntervalUs)
             return;
-        var sent = node.Network.Sender.Datagrams - (router.Sequence * (members.Count - 1)); // without the probes
+        // Link probes do not count toward the send rate.
+        var sent = node.Network.Sender.Datagrams - (router.Sequence * (members.Count - 1));
         router.IsBusy = (sent - _counted) * 1_000_000 > BusyRate * elapsedUs;
         (_counted, _countedAtUs) = (sent, nowUs);
     }

@@ -1,42 +1,45 @@
-// RoutePath.cs - which relays a datagram passes, and the table of them that senders read without a lock.
+// Relay paths, and the routing table that senders read without a lock.
 //
-// SOURCE ROUTES  the sender names every relay: in the header's hops byte and by sending to the first one. So no two tables need
-//                to agree: no loop can come from different views, from hold-down on one side, or from a change half way through.
-//                The byte holds one relay besides the first, so a path has two relays at most whatever anybody writes into it.
+// The transport uses source routing. The sender selects the first relay by sending to it, and encodes the second relay in the
+// hops field of the header. Routing loops are therefore impossible even if the nodes have different routing tables. The hops
+// field has space for only one relay, so a path never has more than two relays.
 using Firecloud.Transport.Congestion;
 
 namespace Firecloud.Transport.Routing;
 
-/// <summary>The relays from this node to some member: none, one or two.</summary>
-/// <param name="First">Number of the first relay; negative for none.</param>
-/// <param name="Second">Number of the second one; negative for none.</param>
+/// <summary>A path from this node to a member through zero, one or two relays.</summary>
+/// <param name="First">The member ID of the first relay, or a negative value if there is none.</param>
+/// <param name="Second">The member ID of the second relay, or a negative value if there is none.</param>
 internal readonly record struct RoutePath(sbyte First, sbyte Second)
 {
-    /// <summary>In the hops byte: whoever gets this is the destination.</summary>
+    /// <summary>The hops value that tells the receiver that it is the final destination.</summary>
     public const byte Arrived = 0;
 
-    /// <summary>In the hops byte: pass it on to the destination.</summary>
+    /// <summary>The hops value that instructs the receiver to relay the datagram to the final destination.</summary>
     public const byte LastRelay = 1;
 
-    /// <summary>In the hops byte: pass it on to the member of this number less this, which is the last relay.</summary>
+    /// <summary>
+    /// The base of the hops values that name a second relay. The receiver relays the datagram to the member whose ID is the hops
+    /// value minus this base.
+    /// </summary>
     public const byte ToRelay = 2;
 
     public static RoutePath Direct => new(-1, -1);
 
-    /// <summary>No path is known.</summary>
+    /// <summary>Gets the value that indicates that no path is known.</summary>
     public static RoutePath None => new(-2, -2);
 
     public bool IsKnown => First != -2;
 
     public bool HasRelays => First >= 0;
 
-    /// <summary>Links on the way, 1 to 3.</summary>
+    /// <summary>Gets the number of links in the path, from 1 to 3.</summary>
     public int Links =>
         First < 0 ? 1
         : Second < 0 ? 2
         : 3;
 
-    /// <summary>The hops byte for the first one who gets the datagram.</summary>
+    /// <summary>Gets the hops value that the sender writes into the datagram header.</summary>
     public byte Hops =>
         First < 0 ? Arrived
         : Second < 0 ? LastRelay
@@ -46,10 +49,10 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
 
     public static RoutePath By(int first, int second) => new((sbyte)first, (sbyte)second);
 
-    /// <summary>Who gets the datagram first.</summary>
+    /// <summary>Returns the member ID of the first hop, which is the destination itself for a direct path.</summary>
     public int FirstHop(int destination) => First < 0 ? destination : First;
 
-    /// <summary>"host:port" of the relays, in order.</summary>
+    /// <summary>Returns the "host:port" names of the relays in path order.</summary>
     public string[] RelayNames(Members members) =>
         this switch
         {
@@ -59,30 +62,35 @@ internal readonly record struct RoutePath(sbyte First, sbyte Second)
         };
 }
 
-/// <summary>Route by member; never changed once published.</summary>
-/// <param name="Self">This member.</param>
-/// <param name="Routes">Where datagrams go; <see cref="RoutePath.None"/> where no path is known: they go directly, in
-/// hope.</param>
-/// <param name="Seconds">Another path with another first hop, for datagrams that seem lost; a guess where none is known.</param>
-/// <param name="Guessed">Of which members the second path is a guess, a bit each.</param>
-/// <param name="Heard">Members whose datagrams arrive here directly, a bit each.</param>
+/// <summary>An immutable snapshot of the routes to all members.</summary>
+/// <param name="Self">The member ID of this node.</param>
+/// <param name="Routes">
+/// The primary path to each member. If the path is <see cref="RoutePath.None"/>, datagrams are sent directly as a best effort.
+/// </param>
+/// <param name="Seconds">
+/// The secondary path to each member, which has a different first hop and is used when packet loss is suspected.
+/// </param>
+/// <param name="Guessed">A bit mask of the members whose secondary path is not known to work.</param>
+/// <param name="Heard">A bit mask of the members from which this node receives datagrams directly.</param>
 internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] Seconds, uint Guessed, uint Heard)
 {
-    /// <summary>Most paths that one datagram takes.</summary>
+    /// <summary>The maximum number of paths over which one datagram is sent.</summary>
     public const int MaxPaths = 5;
 
-    /// <summary>Longest datagram that goes over all of them, bytes: copies of more would make an overload worse.</summary>
+    /// <summary>
+    /// The maximum size, in bytes, of a datagram that is sent over all paths. Copies of larger datagrams would worsen congestion.
+    /// </summary>
     private const int LongestOnAll = 4_096;
 
     public bool Hears(int member) => (Heard >> member & 1) != 0;
 
-    /// <summary>The paths of a datagram, none twice.</summary>
-    /// <param name="to">Room for <see cref="MaxPaths"/>.</param>
-    /// <param name="member">Who it is for.</param>
-    /// <param name="way">How it is to go.</param>
-    /// <param name="length">Its bytes: only what is small goes over all paths.</param>
-    /// <param name="echo">Member by which it is to go too; -1 for none.</param>
-    /// <returns>How many; at least one.</returns>
+    /// <summary>Selects the distinct paths over which a datagram is sent.</summary>
+    /// <param name="to">The buffer that receives the paths, which must hold <see cref="MaxPaths"/> entries.</param>
+    /// <param name="member">The member ID of the destination.</param>
+    /// <param name="way">The requested path selection.</param>
+    /// <param name="length">The size of the datagram in bytes. Only small datagrams are sent over all paths.</param>
+    /// <param name="echo">The member ID of an additional relay to use, or -1 for none.</param>
+    /// <returns>The number of selected paths, which is at least one.</returns>
     public int PathsFor(Span<RoutePath> to, int member, SentWay way, int length, int echo)
     {
         var (route, second) = (Routes[member], Seconds[member]);
@@ -102,7 +110,8 @@ internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] Seco
         return count;
     }
 
-    // By one relay first. Of four members these are all paths there are.
+    // Adds the direct path, then the paths with one relay, then the paths with two relays. With four members, all possible paths
+    // fit.
     private void AddAll(Span<RoutePath> to, ref int count, int member)
     {
         Add(to, ref count, RoutePath.Direct);
@@ -130,5 +139,5 @@ internal sealed record RouteTable(int Self, RoutePath[] Routes, RoutePath[] Seco
     }
 }
 
-/// <summary>The route to a member has changed.</summary>
+/// <summary>Describes a change of the route to a member.</summary>
 internal readonly record struct RouteChange(int Member, RoutePath Path);

@@ -1,6 +1,6 @@
-// RoutedNetwork.cs - datagrams by way of relays: those of this node, and those that it relays for others.
+// Sends this node's datagrams through relays and relays datagrams for other members.
 //
-// THREADS  any thread sends, with the router's table, which needs no lock. Only the receive thread takes.
+// Any thread may send, because the routing table is read without a lock. Only the receive thread processes incoming datagrams.
 using System.Net;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
@@ -9,7 +9,10 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Routing;
 
-/// <summary>Counts of datagrams. The receive thread's, but for the last two, to which any thread adds.</summary>
+/// <summary>
+/// Counters of relayed datagrams. Any thread may increment the last two counters atomically, and only the receive thread updates
+/// the others.
+/// </summary>
 internal sealed class RelayCounters
 {
     public long Relayed;
@@ -20,10 +23,14 @@ internal sealed class RelayCounters
     public long SecondPaths;
 }
 
-/// <summary>The members, and the ways to them. Another one takes its place when members change.</summary>
-/// <param name="members">Who they are.</param>
-/// <param name="router">Has the routes.</param>
-/// <param name="relayBytesPerSecond">How much is relayed for others.</param>
+/// <summary>
+/// The overlay network: the member table, the router and the relay policy. A new instance is created when the membership changes.
+/// </summary>
+/// <param name="members">The cluster members.</param>
+/// <param name="router">The router that provides the routes.</param>
+/// <param name="relayBytesPerSecond">
+/// The maximum rate at which this node relays data for other members, in bytes per second.
+/// </param>
 internal sealed class Overlay(Members members, Router router, long relayBytesPerSecond)
 {
     public Members Members { get; } = members;
@@ -33,13 +40,16 @@ internal sealed class Overlay(Members members, Router router, long relayBytesPer
     public RelayRule Relay { get; } = new(members.Self, relayBytesPerSecond);
 }
 
-/// <summary>Carries datagrams to members by their routes, and to others directly.</summary>
-/// <param name="sender">Sends to whoever is next on the way.</param>
+/// <summary>Sends datagrams to members over their current routes, and to all other peers directly.</summary>
+/// <param name="sender">The sender that transmits a datagram to its next hop.</param>
 internal sealed class RoutedNetwork(DatagramSender sender)
 {
     private volatile Overlay? _overlay;
 
-    /// <summary>Null where this node is no member: then everything goes directly.</summary>
+    /// <summary>
+    /// Gets or sets the overlay network. The value is null if this node is not a member, in which case all datagrams are sent
+    /// directly.
+    /// </summary>
     public Overlay? Overlay
     {
         get => _overlay;
@@ -48,34 +58,34 @@ internal sealed class RoutedNetwork(DatagramSender sender)
 
     public RelayCounters Counters { get; } = new();
 
-    /// <summary>Sends straight to an address.</summary>
+    /// <summary>Gets the sender that transmits directly to an address, without routing.</summary>
     public DatagramSender Sender => sender;
 
-    /// <summary>The member of an address; -1 for none, or when this node is none itself.</summary>
+    /// <summary>Returns the member ID for a peer key, or -1 if the peer or this node is not a member.</summary>
     public int MemberOf(ulong key) => _overlay?.Members.ByKey(key) ?? -1;
 
-    /// <summary>This node's id for the header of datagrams to a member.</summary>
-    /// <param name="member">Its number; -1 for somebody else.</param>
+    /// <summary>Returns the origin and destination IDs for the header of a datagram to a peer.</summary>
+    /// <param name="member">The member ID of the peer, or -1 for a non-member.</param>
     public (ushort Origin, ushort Destination) IdsTo(int member) =>
         _overlay?.Members is not { } members || member < 0
             ? (DatagramHeader.Unnumbered, DatagramHeader.Unnumbered)
             : (members.IdOf(members.Self), members.IdOf(member));
 
-    /// <summary>Whether a member's datagrams arrive here directly, as far as is known.</summary>
+    /// <summary>Returns true if this node currently receives datagrams directly from a member.</summary>
     public bool Hears(int member) => Router(member)?.Table.Hears(member) ?? false;
 
-    /// <summary>Whether one came directly since a time, microseconds.</summary>
+    /// <summary>Returns true if a datagram arrived directly from a member after the given time in microseconds.</summary>
     public bool HasHeardSince(int member, long sinceUs) => Router(member)?.HasHeardSince(member, sinceUs) ?? false;
 
-    /// <summary>A datagram of a session came directly from a member, and was no copy.</summary>
+    /// <summary>Records that a non-duplicate session packet arrived directly from a member.</summary>
     public void OnHeard(int member) => Router(member)?.OnHeard(member, MonotonicClock.NowUs);
 
-    /// <summary>Sends a datagram to a peer: a member by its route, others directly.</summary>
-    /// <param name="datagram">Sealed; its hops are set here.</param>
+    /// <summary>Sends a datagram over the current route if the peer is a member, and directly otherwise.</summary>
+    /// <param name="datagram">The sealed datagram. This method sets its hops field.</param>
     /// <param name="to">The peer's address.</param>
-    /// <param name="key">The same.</param>
-    /// <param name="way">How it is to go, if the peer is a member.</param>
-    /// <param name="echo">Member by which to send it too; -1 for none.</param>
+    /// <param name="key">The peer's address, encoded as a peer key.</param>
+    /// <param name="way">The paths to use if the peer is a member.</param>
+    /// <param name="echo">The member ID of an additional relay to use, or -1 for none.</param>
     public void Send(Span<byte> datagram, SocketAddress to, ulong key, SentWay way = SentWay.Route, int echo = -1)
     {
         var overlay = _overlay;
@@ -93,11 +103,16 @@ internal sealed class RoutedNetwork(DatagramSender sender)
             SendAlong(overlay.Members, path, member, datagram);
     }
 
-    /// <summary>Sees to datagrams that came by way of a relay, or are for somebody else.</summary>
-    /// <param name="datagram">As it came, unopened.</param>
-    /// <param name="from">Its source; becomes the address of the member that made it.</param>
-    /// <param name="via">The member that relayed it, -1 if it came directly.</param>
-    /// <returns>False when it ends here.</returns>
+    /// <summary>
+    /// Applies routing to a received datagram: relays a datagram for another member, and identifies the origin of a datagram that
+    /// was relayed to this node.
+    /// </summary>
+    /// <param name="datagram">The received datagram, not yet authenticated or decrypted.</param>
+    /// <param name="from">
+    /// The source address. For a relayed datagram, the address is replaced with that of the originating member.
+    /// </param>
+    /// <param name="via">The ID of the member that relayed the datagram, or -1 if the datagram arrived directly.</param>
+    /// <returns>True if this node must process the datagram, and false if the datagram was relayed or dropped.</returns>
     public bool Take(Span<byte> datagram, ref SocketAddress from, out int via)
     {
         via = -1;
@@ -110,7 +125,7 @@ internal sealed class RoutedNetwork(DatagramSender sender)
         var (origin, destination) = (members.ById(originId), members.ById(destinationId));
         if (hops == RoutePath.Arrived)
         {
-            // Somebody with another list of members is a stranger: his address counts.
+            // A sender with a different member list is treated as a non-member and is identified by its source address.
             if (origin < 0 || origin == source)
                 return true;
             if (source < 0 || origin == members.Self || destination != members.Self)
@@ -139,15 +154,15 @@ internal sealed class RoutedNetwork(DatagramSender sender)
         return false;
     }
 
-    /// <summary>Counts a datagram that has no business between members.</summary>
-    /// <returns>False: it ends here.</returns>
+    /// <summary>Counts a datagram that is dropped because it violates the routing rules.</summary>
+    /// <returns>Always false, which indicates that the datagram must not be processed further.</returns>
     public bool Refuse()
     {
         Counters.Refused++;
         return false;
     }
 
-    /// <summary>Adds what is known of the way to a peer, if it is a member.</summary>
+    /// <summary>Adds route information to the statistics of a peer if the peer is a member.</summary>
     public PeerStatistics WithRoute(PeerStatistics peer, ulong key)
     {
         var overlay = _overlay;
@@ -164,7 +179,7 @@ internal sealed class RoutedNetwork(DatagramSender sender)
         };
     }
 
-    // A member's number may be of the list before.
+    // Check the range because the member ID may refer to a previous member list.
     private Router? Router(int member) =>
         _overlay is { } overlay && member >= 0 && member < overlay.Members.Count ? overlay.Router : null;
 

@@ -1,14 +1,17 @@
-// Router.cs - the routes of one member to all others, from who hears whom. Without I/O, locks or clocks: the owner (UdpNode in
-// production, a mesh in the tests) locks, passes time in and carries probes.
+// A link-state router that computes the routes from this member to all other members. It does no I/O, takes no locks and reads no
+// clock. The host (UdpNode, or a simulated network in tests) provides locking, passes in monotonic time in microseconds and
+// transmits the probes.
 //
-// INPUTS   OnTimer, OnProbe, OnHeard. Time is microseconds of one monotonic clock.
-// OUTPUTS  OnTimer says when probes are to be sent, WriteProbe what is in them; Table is what senders use; TryTakeChange for
-//          people. Deadline says when OnTimer must run. FLOODING every probe carries all reports that its sender knows, so they
-//          reach everybody whom any chain of links leads to. What changes a link is passed on at once.
-// PACE     without work the time between two probes grows, by a quarter each, to four times as much: others see from the last
-//          two how long to wait for the next. With work, or when a link changes, it is short at once.
-// CHOICE   the shortest path of links that work, lower numbers first. A path that works is kept until a shorter one was steady
-//          for hold-down; one that broke is left at once, for a steady path if there is one.
+// The inputs are OnTimer, OnProbe and OnReceivedFrom. OnTimer returns whether probes are due, WriteProbe writes their payload,
+// Table holds the routes, TryTakeChange returns the route changes to log, and DeadlineUs is the time of the next OnTimer call.
+//
+// Reports are flooded: every probe carries all reports that its sender knows, and a link change triggers an early probe.
+//
+// While the node is idle, the probe interval grows by 25 % per probe, up to four times the base interval. Receivers derive their
+// timeout from the last two probes. Traffic or a link change resets the interval.
+//
+// The router selects the shortest working path and prefers lower member IDs. A working path is replaced only by a shorter path
+// that has been stable for the hold-down time. A failed path is replaced immediately, preferably by a stable path.
 namespace Firecloud.Transport.Routing;
 
 internal sealed class Router
@@ -22,7 +25,8 @@ internal sealed class Router
     private readonly RoutePath[] _routes;
     private readonly RoutePath[] _told;
     private readonly Queue<RouteChange> _changes = new();
-    private readonly long[] _answered; // the newest own probe that a member has shown to have got
+    // For each member, the highest local probe sequence number that the member has confirmed.
+    private readonly long[] _answered;
     private uint _answers;
     private volatile RouteTable _table;
     private long _sequence;
@@ -31,13 +35,15 @@ internal sealed class Router
     private long _intervalUs;
     private int _turn;
 
-    /// <summary>Knows nobody yet; the first probe is due at once.</summary>
-    /// <param name="self">This member's number.</param>
-    /// <param name="count">Members, 1 to <see cref="ProbePayload.MaxMembers"/>.</param>
-    /// <param name="settings">Times.</param>
-    /// <param name="boot">This process; greater than that of an earlier one as far as the clock allows.</param>
-    /// <param name="random">Spreads probes.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Initializes a router without any known links. The first probe is due immediately.</summary>
+    /// <param name="self">The member ID of this node.</param>
+    /// <param name="count">The number of member slots, from 1 to <see cref="ProbePayload.MaxMembers"/>.</param>
+    /// <param name="settings">The timing parameters of link probing.</param>
+    /// <param name="boot">
+    /// The ID of this process, which is greater than the ID of earlier processes unless the clock has moved backward.
+    /// </param>
+    /// <param name="random">The random number generator for the probe jitter.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public Router(int self, int count, RouteSettings settings, ulong boot, Random random, long nowUs)
     {
         Invariant.That(count is > 0 and <= ProbePayload.MaxMembers && self >= 0 && self < count);
@@ -54,29 +60,32 @@ internal sealed class Router
         DeadlineUs = nowUs;
     }
 
-    /// <summary>When <see cref="OnTimer"/> must run next, microseconds.</summary>
+    /// <summary>Gets the time at which <see cref="OnTimer"/> must be called next, in microseconds.</summary>
     public long DeadlineUs { get; private set; }
 
-    /// <summary>Whether members have much to send each other, so that a cut must be found soon.</summary>
+    /// <summary>Gets or sets whether the node sends enough traffic that link failures must be detected quickly.</summary>
     public bool IsBusy { get; set; } = true;
 
-    /// <summary>Number of the last round of probes.</summary>
+    /// <summary>Gets the sequence number of the latest round of probes.</summary>
     public long Sequence => _sequence;
 
-    /// <summary>What senders use; readable from any thread.</summary>
+    /// <summary>Gets the current routing table. This property is thread-safe.</summary>
     public RouteTable Table => _table;
 
-    /// <summary>A datagram that came directly from a member and is no copy. Any thread.</summary>
+    /// <summary>Records that a non-duplicate datagram arrived directly from a member. This method is thread-safe.</summary>
     public void OnHeard(int member, long nowUs) => _links.OnHeard(member, nowUs);
 
-    /// <summary>Whether one came directly since a time, microseconds. Any thread.</summary>
+    /// <summary>
+    /// Returns true if a datagram arrived directly from a member after the given time in microseconds. This method is
+    /// thread-safe.
+    /// </summary>
     public bool HasHeardSince(int member, long sinceUs) => _links.HasHeardSince(member, sinceUs);
 
-    /// <summary>Does what is due.</summary>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <param name="excuseUs">How long this process was stopped, microseconds; 0 normally.</param>
-    /// <param name="datagramsWait">Datagrams wait in the socket.</param>
-    /// <returns>Whether a probe is to be sent to every other member now.</returns>
+    /// <summary>Applies link timeouts, recomputes the routes and schedules the next probe.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="excuseUs">The duration of a detected process pause in microseconds, or 0 if there was no pause.</param>
+    /// <param name="datagramsWait">True if the socket has unread datagrams.</param>
+    /// <returns>True if the caller must now send a link probe to every other member.</returns>
     public bool OnTimer(long nowUs, long excuseUs = 0, bool datagramsWait = false)
     {
         if (excuseUs > 0)
@@ -97,10 +106,10 @@ internal sealed class Router
         return probe;
     }
 
-    /// <summary>The payload of a probe, the same for everybody.</summary>
-    /// <param name="to">Room for <see cref="ProbePayload.MaxSize"/> bytes.</param>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <returns>Its length.</returns>
+    /// <summary>Writes the payload of a link probe, which is the same for all recipients.</summary>
+    /// <param name="to">The destination buffer, which must hold <see cref="ProbePayload.MaxSize"/> bytes.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>The length of the payload in bytes.</returns>
     public int WriteProbe(Span<byte> to, long nowUs)
     {
         to[0] = 0;
@@ -113,16 +122,16 @@ internal sealed class Router
         return ProbePayload.Length(to);
     }
 
-    /// <summary>A probe that came directly from a member.</summary>
-    /// <param name="sender">Who, by its address.</param>
-    /// <param name="payload">What it says.</param>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <returns>False when it makes no sense.</returns>
+    /// <summary>Processes a link probe that arrived directly from a member.</summary>
+    /// <param name="sender">The member ID of the sender, as determined from the source address.</param>
+    /// <param name="payload">The decrypted payload, which contains the link-state reports.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>False if the payload is malformed.</returns>
     public bool OnProbe(int sender, ReadOnlySpan<byte> payload, long nowUs)
     {
         if (!ProbePayload.IsValid(payload, sender, _count))
             return false;
-        // The sender's own report must be new: a copy of an older probe, sent again by whomever, proves no hearing.
+        // Ignore the probe unless the sender's own report is new, because a replayed probe does not prove that the link is up.
         if (!_links.Take(sender, ProbePayload.At(payload, 0, nowUs).Report, nowUs))
             return true;
         _links.OnHeard(sender, nowUs);
@@ -141,8 +150,10 @@ internal sealed class Router
         return true;
     }
 
-    /// <summary>Whether a member has shown since the last call that a newer probe reached it directly: the link works both
-    /// ways.</summary>
+    /// <summary>
+    /// Returns true if a member has confirmed a newer probe since the last call, which proves that the direct link works in both
+    /// directions.
+    /// </summary>
     public bool TakeAnswer(int member)
     {
         var bit = 1u << member;
@@ -151,11 +162,11 @@ internal sealed class Router
         return isAnswered;
     }
 
-    /// <summary>The next change of a route that people should know of.</summary>
+    /// <summary>Dequeues the next route change to report, and returns false if there is none.</summary>
     public bool TryTakeChange(out RouteChange change) => _changes.TryDequeue(out change);
 
-    // A probe tells its receiver the newest report of it that is known there. It may have come by way of others, so the sender
-    // must also hear this member.
+    // A received probe echoes the latest local report that its sender knows. That report may have been forwarded by other
+    // members, so it confirms the link only if the sender also lists this node as a direct inbound link.
     private void OnAnswer(int from, in LinkReport own)
     {
         if (own.Boot != _boot || own.Sequence <= _answered[from])
@@ -166,7 +177,7 @@ internal sealed class Router
         _answers |= 1u << from;
     }
 
-    // Ten per interval at most, however the links flap.
+    // Schedules an early probe. At most ten probes are sent per interval, even if links are flapping.
     private void Hurry(long nowUs)
     {
         _intervalUs = _settings.IntervalUs;
@@ -185,7 +196,7 @@ internal sealed class Router
         Publish();
         for (var member = 0; member < _count; member++)
         {
-            // That there is no route at all is not told here: the session tells that the peer is dead.
+            // A missing route is not reported here, because the session reports the peer as unreachable.
             if (member == _self || !_routes[member].IsKnown || _routes[member] == _told[member])
                 continue;
             _told[member] = _routes[member];
@@ -202,7 +213,8 @@ internal sealed class Router
             return steady.IsKnown && steady.Links < current.Links ? steady : current;
         }
         var best = steady.IsKnown ? steady : Shortest(member, nowUs, onlySteady: false, notBy: -1);
-        // A member that has just come has not heard everybody yet: give the direct way time to be heard first.
+        // A member that has just started has not received from every node yet. Wait for the direct link to come up before using a
+        // relay.
         var early = !current.IsKnown && best.HasRelays && nowUs - _links.KnownSinceUs(member) < 2 * _settings.IntervalUs;
         return early ? RoutePath.None : best;
     }
@@ -245,7 +257,8 @@ internal sealed class Router
     private bool LinkWorks(int from, int to, long nowUs, bool steady) =>
         steady ? _links.IsSteady(from, to, nowUs) : _links.IsUp(from, to);
 
-    // Another way for what seems lost: known to work, else plausible, else any. Guesses take turns.
+    // Selects the secondary path. A path that is known to work is preferred, then the most promising relay. Equally ranked relays
+    // are used in rotation.
     private RoutePath SecondTo(int member, out bool guess)
     {
         guess = false;
@@ -264,7 +277,7 @@ internal sealed class Router
             if (rank > bestRank)
                 (best, bestRank) = (RoutePath.By(relay), rank);
         }
-        // Going by a relay though the direct way is not known to work: with nobody else left it is still worth a datagram.
+        // If the primary path uses a relay and no other relay exists, try the direct path even though it is not known to work.
         return best.IsKnown || notBy == member ? best : RoutePath.Direct;
     }
 

@@ -1,4 +1,4 @@
-// Bytes32.cs - 32 bytes as a value: a public key, a hash. So that a handshake's fields need no arrays.
+// A 32-byte value type for public keys and hashes, so that handshake fields need no array allocations.
 using System.Runtime.CompilerServices;
 using System.Runtime.InteropServices;
 
@@ -11,7 +11,7 @@ internal struct Bytes32 : IEquatable<Bytes32>
 
     private byte _first;
 
-    /// <summary>Takes exactly 32 bytes.</summary>
+    /// <summary>Creates a value from the first 32 bytes of a span.</summary>
     public static Bytes32 From(ReadOnlySpan<byte> bytes)
     {
         Bytes32 value = default;

@@ -1,7 +1,9 @@
-// Gcm.cs - AES-256-GCM over whole datagrams (NIST SP 800-38D): the header, hops taken as 0, is authenticated, the payload is
-// encrypted in place, the last 16 bytes are the tag.
-// WATCH   .NET reports a wrong tag by an exception, which costs some 10 µs and memory: a flood of forgeries would be cheaper to
-//         send than to refuse. TryOpenQuietly finds the tag by encrypting again, which costs twice the work and nothing else.
+// Encrypts datagrams with AES-256-GCM (NIST SP 800-38D). The header, with the hops field set to 0, is the associated data. The
+// payload is encrypted in place, and the last 16 bytes of the datagram hold the tag.
+//
+// .NET reports a tag mismatch with an exception, which takes about 10 microseconds and allocates, so forged datagrams would be
+// cheaper to send than to reject. TryOpenWithoutException avoids the exception by recomputing the tag, at twice the cryptographic
+// cost.
 using System.Security.Cryptography;
 using Firecloud.Transport.Datagrams;
 
@@ -16,11 +18,11 @@ internal static class Gcm
     [ThreadStatic]
     private static byte[]? _scratch;
 
-    /// <summary>Seals.</summary>
-    /// <param name="key">Not used by another thread meanwhile.</param>
-    /// <param name="nonce">Never used before with this key.</param>
-    /// <param name="datagram">Header, payload, trailer.</param>
-    /// <param name="trailer">Bytes after the payload; the tag is the last of it.</param>
+    /// <summary>Encrypts and authenticates a datagram in place.</summary>
+    /// <param name="key">The AES-GCM key, which no other thread may use concurrently.</param>
+    /// <param name="nonce">The nonce, which must be unique for this key.</param>
+    /// <param name="datagram">The complete datagram, including the header, the payload and the trailer.</param>
+    /// <param name="trailer">The size of the trailer in bytes. The authentication tag is at the end of the trailer.</param>
     public static void Close(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailer)
     {
         Span<byte> header = stackalloc byte[DatagramHeader.Size];
@@ -29,8 +31,10 @@ internal static class Gcm
         key.Encrypt(nonce, payload, payload, datagram[^TagSize..], header);
     }
 
-    /// <summary>Opens; quick, but slow to refuse.</summary>
-    /// <returns>False when the tag is wrong; the payload is undefined then.</returns>
+    /// <summary>
+    /// Authenticates and decrypts a datagram in place. This method is fast for valid datagrams but slow for forged datagrams.
+    /// </summary>
+    /// <returns>False if authentication fails, in which case the payload is undefined.</returns>
     /// <inheritdoc cref="Close"/>
     public static bool TryOpen(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailer)
     {
@@ -48,8 +52,11 @@ internal static class Gcm
         }
     }
 
-    /// <summary>Opens without an exception, for whatever may come from anybody.</summary>
-    /// <returns>False when the tag is wrong; the datagram is as it was then, so that another key can be tried.</returns>
+    /// <summary>
+    /// Authenticates and decrypts a datagram without raising an exception internally. Use this method for datagrams that are
+    /// likely to be forged.
+    /// </summary>
+    /// <returns>False if authentication fails, in which case the datagram is unchanged and another key can be tried.</returns>
     /// <inheritdoc cref="Close"/>
     public static bool TryOpenQuietly(AesGcm key, ReadOnlySpan<byte> nonce, Span<byte> datagram, int trailer)
     {
@@ -58,7 +65,8 @@ internal static class Gcm
         Span<byte> tag = stackalloc byte[TagSize];
         var payload = datagram[DatagramHeader.Size..^trailer];
         var scratch = (_scratch ??= GC.AllocateUninitializedArray<byte>(65_536)).AsSpan(0, payload.Length);
-        // Counter mode encrypts and decrypts alike; sealing what came out gives the tag that the datagram should have.
+        // In counter mode, encryption and decryption are the same operation. The first call recovers the plaintext, and the
+        // second call computes the expected tag.
         key.Encrypt(nonce, payload, payload, tag, header);
         key.Encrypt(nonce, payload, scratch, tag, header);
         if (CryptographicOperations.FixedTimeEquals(tag, datagram[^TagSize..]))

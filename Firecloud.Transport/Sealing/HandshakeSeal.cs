@@ -1,6 +1,8 @@
-// HandshakeSeal.cs - seals what belongs to no session: Hello, Retry, HelloAck, Reset. One key per secret, the same on all nodes,
-// so nonces must differ between processes: 8 random bytes drawn at start and a counter of 4 (a new draw when it is full), in
-// the trailer before the tag. Whoever recorded such a datagram can send it again: the handshake itself has to see to that.
+// Encrypts the datagrams that do not belong to a session: Hello, Retry, HelloAck and Reset. All nodes derive the same key from a
+// secret, so nonces must be unique across processes. A nonce consists of a random 8-byte prefix and a 4-byte counter, and is
+// stored in the trailer before the tag. The prefix is regenerated when the counter wraps.
+//
+// This class provides no replay protection. The handshake protocol handles replays.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using Firecloud.Transport.Datagrams;
@@ -11,7 +13,8 @@ internal sealed class HandshakeSeal : ISeal
 {
     private readonly KeyRing _ring;
     private readonly AesGcm[] _keys;
-    private readonly Lock _gate = new(); // an AesGcm is not for two threads; handshakes are rare
+    // AesGcm is not thread-safe. A single lock is sufficient because handshakes are rare.
+    private readonly Lock _gate = new();
     private ulong _prefix;
     private uint _counter;
 
@@ -26,10 +29,10 @@ internal sealed class HandshakeSeal : ISeal
 
     public int Overhead => Gcm.NonceSize + Gcm.TagSize;
 
-    /// <summary>Seals with the members' first secret.</summary>
+    /// <summary>Encrypts and authenticates a datagram with the first member secret.</summary>
     public void Close(Span<byte> datagram) => Close(datagram, _ring.Members[0]);
 
-    /// <summary>Seals with one of the ring's secrets.</summary>
+    /// <summary>Encrypts and authenticates a datagram with the given secret from the key ring.</summary>
     public void Close(Span<byte> datagram, SecretKey secret)
     {
         datagram[DatagramHeader.KeyIdAt] = secret.Id;
@@ -46,9 +49,9 @@ internal sealed class HandshakeSeal : ISeal
 
     public DatagramError Open(Span<byte> datagram) => Open(datagram, out _);
 
-    /// <summary>Checks and opens a whole datagram in place, and tells whose it is.</summary>
-    /// <param name="datagram">At least header and trailer.</param>
-    /// <param name="secret">The one that sealed it; null on an error.</param>
+    /// <summary>Authenticates and decrypts a datagram in place, and identifies the secret that was used.</summary>
+    /// <param name="datagram">The datagram, which must contain at least the header and the trailer.</param>
+    /// <param name="secret">The secret that authenticated the datagram, or null on an error.</param>
     public DatagramError Open(Span<byte> datagram, out SecretKey? secret)
     {
         secret = null;

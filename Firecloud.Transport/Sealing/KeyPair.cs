@@ -1,6 +1,8 @@
-// KeyPair.cs - an ephemeral key pair of X25519 (RFC 7748), made for one session and forgotten with it. .NET has no X25519 on
-// Linux, so NaCl.Net's: managed code, the same on every platform, and small, as every client carries it.
-// WATCH    a pair costs about 100 µs and an agreement the same: only for who has shown that it receives at its address.
+// An ephemeral X25519 key pair (RFC 7748) for one session. .NET does not provide X25519 on Linux, so this class uses NaCl.Net,
+// which is managed, portable and small enough to ship with every client.
+//
+// Key generation and key agreement take about 100 microseconds each, so a responder performs them only after it has validated the
+// peer's address.
 using System.Security.Cryptography;
 using NaCl;
 
@@ -13,7 +15,9 @@ internal sealed class KeyPair : IDisposable
     public KeyPair()
         : this(RandomNumberGenerator.GetBytes(Bytes32.Size)) { }
 
-    /// <param name="secret">32 random bytes; the pair keeps them, and clears them at its end.</param>
+    /// <param name="secret">
+    /// The 32 random bytes of the private key. The key pair takes ownership of the array and clears it on disposal.
+    /// </param>
     internal KeyPair(byte[] secret)
     {
         _private = secret;
@@ -22,8 +26,10 @@ internal sealed class KeyPair : IDisposable
 
     public Bytes32 Public { get; }
 
-    /// <summary>What both sides come to.</summary>
-    /// <returns>Null for a public key that gives the same with every private one (RFC 7748, section 6.1).</returns>
+    /// <summary>Computes the shared secret from the peer's public key.</summary>
+    /// <returns>
+    /// The shared secret, or null if it is all zeros because the peer's key has a small order (RFC 7748, section 6.1).
+    /// </returns>
     public byte[]? Agree(in Bytes32 peer)
     {
         Span<byte> theirs = stackalloc byte[Bytes32.Size];
@@ -33,7 +39,9 @@ internal sealed class KeyPair : IDisposable
         return CryptographicOperations.FixedTimeEquals(shared, stackalloc byte[Bytes32.Size]) ? null : shared;
     }
 
-    /// <summary>Compiles and loads what the first handshake would have to wait for.</summary>
+    /// <summary>
+    /// Runs one key agreement so that the first handshake is not delayed by assembly loading and JIT compilation.
+    /// </summary>
     public static void WarmUp()
     {
         using var pair = new KeyPair();

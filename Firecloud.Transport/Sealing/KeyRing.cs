@@ -1,9 +1,9 @@
-// KeyRing.cs - the secrets that this process holds, as keys: those of the members, and those with which clients come.
-// Each secret is drawn to one key by HKDF-SHA256 (RFC 5869); everything else is expanded from that key under a label, so that no
-// two uses share a key. A secret's id, in every header, is derived too: the order of the lists does not matter.
+// Holds the keys derived from the member secrets and the client secrets. HKDF-SHA256 (RFC 5869) extracts one root key from each
+// secret. All other keys are expanded from the root key with distinct labels, so that no two purposes share a key. The key ID in
+// each datagram header is also derived from the secret, so the order of the configured secrets does not affect it.
 //
-// IDS      one byte, so several clients may have the same one: then each of their keys is tried, at the handshake only. Within a
-//          session all keys are those of one owner, whose ids differ.
+// A key ID is one byte, so the IDs of different clients can collide. The handshake then tries each matching key. A session only
+// uses the keys of one owner, whose IDs are distinct.
 using System.Buffers.Text;
 using System.Security.Cryptography;
 using System.Text;
@@ -11,28 +11,28 @@ using Akka.Configuration;
 
 namespace Firecloud.Transport.Sealing;
 
-/// <summary>One secret.</summary>
-/// <param name="Id">Names it in headers; 1 to 255.</param>
-/// <param name="Index">Its place in the ring.</param>
-/// <param name="Owner">Whom it proves.</param>
-/// <param name="Root">32 bytes; what all keys are expanded from.</param>
+/// <summary>A configured secret and its derived root key.</summary>
+/// <param name="Id">The key ID that identifies the secret in datagram headers, from 1 to 255.</param>
+/// <param name="Index">The index of the secret in the key ring.</param>
+/// <param name="Owner">The identity that the secret authenticates.</param>
+/// <param name="Root">The 32-byte root key from which all other keys are expanded.</param>
 internal sealed record SecretKey(byte Id, int Index, KeyOwner Owner, byte[] Root)
 {
-    /// <summary>Who proves only this one is a client.</summary>
+    /// <summary>Gets whether this is a client secret rather than a member secret.</summary>
     public bool IsClients => Owner.IsClient;
 
-    /// <summary>Expands a key.</summary>
-    /// <param name="info">What it is for.</param>
-    /// <param name="key">Filled.</param>
+    /// <summary>Derives a key from the root key with HKDF-Expand.</summary>
+    /// <param name="info">The label that identifies the purpose of the key.</param>
+    /// <param name="key">The buffer that receives the derived key.</param>
     public void Expand(ReadOnlySpan<byte> info, Span<byte> key) => HKDF.Expand(HashAlgorithmName.SHA256, Root, key, info);
 
-    /// <summary>Neither keys nor anything derived from them belongs into a log.</summary>
+    /// <summary>Returns a description of the secret that contains no key material and is safe to log.</summary>
     public override string ToString() => $"secret {Id} of {Owner.Name}";
 }
 
-/// <summary>Whose secrets prove the same: the members, or one client.</summary>
-/// <param name="name">For people; of a client also its identity.</param>
-/// <param name="isClient">False for the members.</param>
+/// <summary>An identity that one or more secrets authenticate: either the cluster members or one client.</summary>
+/// <param name="name">The display name, which is also the identity of a client.</param>
+/// <param name="isClient">True for a client, and false for the cluster members.</param>
 internal sealed class KeyOwner(string name, bool isClient)
 {
     private readonly List<SecretKey> _keys = [];
@@ -41,10 +41,10 @@ internal sealed class KeyOwner(string name, bool isClient)
 
     public bool IsClient => isClient;
 
-    /// <summary>In the order given: newest first.</summary>
+    /// <summary>Gets the owner's keys in configuration order, with the newest key first.</summary>
     public IReadOnlyList<SecretKey> Keys => _keys;
 
-    /// <summary>Its key with an id, null for none.</summary>
+    /// <summary>Returns the owner's key with the given ID, or null if there is none.</summary>
     public SecretKey? Find(byte id)
     {
         foreach (var key in _keys)
@@ -60,27 +60,33 @@ internal sealed class KeyOwner(string name, bool isClient)
 
 internal sealed class KeyRing
 {
-    /// <summary>Most secrets of one owner: more are never needed to rotate.</summary>
+    /// <summary>The maximum number of secrets per owner, which is sufficient for any secret rotation.</summary>
     public const int MaxSecrets = 8;
 
-    /// <summary>Most secrets of clients together.</summary>
+    /// <summary>The maximum total number of client secrets.</summary>
     public const int MaxClients = 1_024;
 
-    /// <summary>Name of clients whose secret has none.</summary>
+    /// <summary>The name given to clients whose secret has no name.</summary>
     public const string Unnamed = "clients";
 
-    /// <summary>Keys with one id: what a forged handshake costs is bounded. Among 1,024 random ones 16 never meet.</summary>
+    /// <summary>
+    /// The maximum number of keys that share an ID, which bounds the cost of a forged handshake. Among 1,024 random keys, even 16
+    /// with the same ID are very unlikely.
+    /// </summary>
     private const int MaxWithOneId = 32;
 
     private readonly SecretKey[][] _byId = [.. Enumerable.Repeat(Array.Empty<SecretKey>(), 256)];
     private readonly List<SecretKey> _keys = [];
     private readonly List<KeyOwner> _clients = [];
 
-    /// <summary>Makes the ring.</summary>
-    /// <param name="members">At least one; the first is used to send.</param>
+    /// <summary>Derives the keys for the configured secrets.</summary>
+    /// <param name="members">
+    /// The member secrets, of which there must be at least one. The first secret is used for sending.
+    /// </param>
     /// <param name="clients">The accepted client secrets, each with the name of its client.</param>
-    /// <exception cref="ConfigurationException">A secret is there twice, or two of one owner have the same id by
-    /// chance.</exception>
+    /// <exception cref="ConfigurationException">
+    /// A secret is listed twice, or two secrets of the same owner have the same key ID.
+    /// </exception>
     public KeyRing(IReadOnlyList<string> members, IReadOnlyList<(string Name, string Secret)> clients)
     {
         MemberOwner = new KeyOwner("members", isClient: false);
@@ -90,22 +96,22 @@ internal sealed class KeyRing
             Add(ClientNamed(name), secret);
     }
 
-    /// <summary>All who have the members' secrets.</summary>
+    /// <summary>Gets the identity that the member secrets authenticate.</summary>
     public KeyOwner MemberOwner { get; }
 
-    /// <summary>The members' keys, in the order given.</summary>
+    /// <summary>Gets the member keys in configuration order.</summary>
     public IReadOnlyList<SecretKey> Members => MemberOwner.Keys;
 
-    /// <summary>Each client, in the order given.</summary>
+    /// <summary>Gets the client identities in configuration order.</summary>
     public IReadOnlyList<KeyOwner> Clients => _clients;
 
-    /// <summary>Every key, by <see cref="SecretKey.Index"/>.</summary>
+    /// <summary>Gets all keys, indexed by <see cref="SecretKey.Index"/>.</summary>
     public IReadOnlyList<SecretKey> Keys => _keys;
 
-    /// <summary>The keys with an id, members' first; empty for one that this process doesn't have.</summary>
+    /// <summary>Returns the keys with the given ID, member keys first. The result is empty if the ID is unknown.</summary>
     public ReadOnlySpan<SecretKey> WithId(byte id) => _byId[id];
 
-    /// <summary>The secret for clients that belongs to a secret of the members: it can't be turned back.</summary>
+    /// <summary>Derives a client secret from a member secret. The derivation is one-way.</summary>
     public static string ClientSecret(string members)
     {
         Span<byte> derived = stackalloc byte[32];
@@ -130,7 +136,7 @@ internal sealed class KeyRing
         Span<byte> id = stackalloc byte[1];
         HKDF.Expand(HashAlgorithmName.SHA256, root, id, "firecloud-udp key id"u8);
         if (id[0] == 0)
-            id[0] = 0xFF; // 0 means that there is no seal
+            id[0] = 0xFF; // Key ID 0 is reserved for unencrypted datagrams.
         var key = new SecretKey(id[0], _keys.Count, owner, root);
         foreach (var other in _byId[key.Id])
         {
@@ -138,21 +144,21 @@ internal sealed class KeyRing
             {
                 throw new ConfigurationException(
                     $"{NameOf(owner)} and {NameOf(other.Owner, other)} are the same secret. "
-                        + "Each must be there once; every client needs another one than members and other clients."
+                        + "List each secret only once, and give every client a secret that differs from those of the members and of other clients."
                 );
             }
             if (other.Owner == owner)
             {
                 throw new ConfigurationException(
-                    $"{NameOf(owner)} and {NameOf(other.Owner, other)} have the same key id by chance (1 in 255). "
-                        + "Choose another new secret."
+                    $"{NameOf(owner)} and {NameOf(other.Owner, other)} have the same key ID (a 1 in 255 chance). "
+                        + "Generate a different secret."
                 );
             }
         }
         if (_byId[key.Id].Length >= MaxWithOneId)
         {
             throw new ConfigurationException(
-                $"{NameOf(owner)} has a key id that {MaxWithOneId} others have already. Choose another secret."
+                $"{NameOf(owner)} has the same key ID as {MaxWithOneId} other secrets, which is the limit. Generate a different secret."
             );
         }
         _keys.Add(key);
@@ -165,7 +171,7 @@ internal sealed class KeyRing
         var at = key is null ? owner.Keys.Count : owner.Keys.ToList().IndexOf(key);
         var list =
             !owner.IsClient ? "secrets"
-            : owner.Name == Unnamed ? "client-secrets (or what is derived from secrets)"
+            : owner.Name == Unnamed ? "client-secrets (or the client secrets derived from secrets)"
             : $"client-secrets, client {owner.Name},";
         return $"{UdpSettings.Section}.{list}[{at}]";
     }

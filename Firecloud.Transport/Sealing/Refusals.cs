@@ -1,5 +1,5 @@
-// Refusals.cs - counts what is dropped for its seal, and says so in words, now and then: a flood must not fill the log.
-// All but the counters' readers run on the receive thread.
+// Counts rejected datagrams and messages, and logs rate-limited warnings so that a flood cannot fill the log. Unless noted
+// otherwise, only the receive thread updates the counters. Any thread may read them.
 using System.Net;
 using Akka.Event;
 using Firecloud.Transport.Datagrams;
@@ -9,7 +9,7 @@ namespace Firecloud.Transport.Sealing;
 
 internal sealed class Refusals(ILoggingAdapter log, bool hasSecret)
 {
-    /// <summary>Between two warnings of a kind, microseconds.</summary>
+    /// <summary>The minimum interval between two warnings of the same kind, in microseconds.</summary>
     private const long QuietUs = 10_000_000;
 
     private readonly long[] _counts = new long[Enum.GetValues<DatagramError>().Length + 1];
@@ -17,17 +17,19 @@ internal sealed class Refusals(ILoggingAdapter log, bool hasSecret)
 
     private long _versionAtUs;
 
-    /// <summary>Handshakes of versions that this process does not speak.</summary>
+    /// <summary>Gets the number of handshakes rejected because of an unsupported protocol version.</summary>
     public long Versions { get; private set; }
 
     private static int MessageKind => Enum.GetValues<DatagramError>().Length;
 
-    /// <summary>Messages that their sender may not send; any thread.</summary>
+    /// <summary>
+    /// Gets the number of messages rejected because their sender was not authorized. This property is thread-safe.
+    /// </summary>
     public long Messages => Interlocked.Read(ref _counts[MessageKind]);
 
     public long Of(DatagramError error) => Interlocked.Read(ref _counts[(int)error]);
 
-    /// <summary>Counts a datagram that is dropped.</summary>
+    /// <summary>Counts a dropped datagram and logs a rate-limited warning.</summary>
     public void Count(DatagramError error, SocketAddress from, long nowUs)
     {
         _counts[(int)error]++;
@@ -35,15 +37,15 @@ internal sealed class Refusals(ILoggingAdapter log, bool hasSecret)
             return;
         _warnAtUs[(int)error] = nowUs + QuietUs;
         log.Warning(
-            "F109 UDP datagrams from {0} {1} ({2} such datagrams so far)",
+            "F109 Dropped UDP datagrams from {Source}: {Reason} ({Count} such datagrams so far)",
             new IPEndPoint(0, 0).Create(from),
             words,
             _counts[(int)error]
         );
     }
 
-    /// <summary>Counts a message that is dropped; any thread.</summary>
-    /// <param name="what">Who did what, for people.</param>
+    /// <summary>Counts a rejected message and logs a rate-limited warning. This method is thread-safe.</summary>
+    /// <param name="what">A human-readable description of the peer and the violation.</param>
     public void CountMessage(string what)
     {
         var nowUs = MonotonicClock.NowUs;
@@ -51,29 +53,29 @@ internal sealed class Refusals(ILoggingAdapter log, bool hasSecret)
         var dueUs = Interlocked.Read(ref _warnAtUs[MessageKind]);
         if (dueUs > nowUs || Interlocked.CompareExchange(ref _warnAtUs[MessageKind], nowUs + QuietUs, dueUs) != dueUs)
             return;
-        log.Warning("F110 {0}; it is dropped ({1} messages dropped so far)", what, count);
+        log.Warning("F110 Rejected traffic from a peer: {Reason} ({Count} rejections so far)", what, count);
     }
 
-    /// <summary>Says that a peer speaks another version of the handshake.</summary>
-    /// <param name="why">For people.</param>
-    /// <param name="from">Who.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>Counts a handshake with an unsupported protocol version and logs a rate-limited warning.</summary>
+    /// <param name="why">A human-readable description of the version mismatch.</param>
+    /// <param name="from">The address of the peer.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void CountVersion(string why, SocketAddress from, long nowUs)
     {
         Versions++;
         if (_versionAtUs > nowUs)
             return;
         _versionAtUs = nowUs + QuietUs;
-        log.Warning("F111 No session with {0}: {1}", new IPEndPoint(0, 0).Create(from), why);
+        log.Warning("F111 Cannot establish a session with {Peer}: {Reason}", new IPEndPoint(0, 0).Create(from), why);
     }
 
     private string? Words(DatagramError error) =>
         error switch
         {
-            DatagramError.WrongKey when !hasSecret => "are sealed, but this node has no secret; give it the others' (secrets)",
-            DatagramError.WrongKey => "are sealed with a secret that this node does not have; make the secrets equal",
-            DatagramError.Forged => "fail authentication: its secret differs, or somebody alters them",
-            DatagramError.Unsealed => "are not sealed and are refused, because this node has a secret; give it to the sender too",
+            DatagramError.WrongKey when !hasSecret => "the datagrams are encrypted, but this node has no secret. Set secrets to the cluster's secret",
+            DatagramError.WrongKey => "the datagrams are encrypted with a secret that this node does not have. Configure the same secret on both sides",
+            DatagramError.Forged => "the datagrams failed authentication, because the sender uses a different secret or they were modified in transit",
+            DatagramError.Unsealed => "the datagrams are not encrypted, but this node requires a secret. Configure the secret on the sender",
             _ => null,
         };
 }

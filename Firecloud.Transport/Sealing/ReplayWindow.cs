@@ -1,21 +1,21 @@
-// ReplayWindow.cs - which of the last packet numbers were taken: a sliding bitmap (as in RFC 4303, section 3.4.3).
+// Detects replayed packets with a sliding bitmap of recently received packet numbers (as in RFC 4303, section 3.4.3).
 namespace Firecloud.Transport.Sealing;
 
 internal sealed class ReplayWindow
 {
-    /// <summary>Packet numbers below the highest that are still told apart; anything older counts as taken.</summary>
+    /// <summary>The size of the window in packet numbers. Packets older than the window are treated as replays.</summary>
     public const int Size = 8_192;
 
     private readonly ulong[] _taken = new ulong[Size / 64];
-    private long _end; // one above the highest taken
+    private long _end; // The highest received packet number plus one.
 
-    /// <summary>The highest number taken; -1 before the first.</summary>
+    /// <summary>Gets the highest received packet number, or -1 before the first packet.</summary>
     public long Highest => _end - 1;
 
-    /// <summary>Whether a number may still be taken.</summary>
+    /// <summary>Returns true if a packet number has not been received and is not older than the window.</summary>
     public bool IsNew(long number) => number >= _end || (number >= _end - Size && (Word(number) & Bit(number)) == 0);
 
-    /// <summary>Takes a number that is new and whose datagram is authentic.</summary>
+    /// <summary>Marks a new packet number as received. Call this method only after the packet is authenticated.</summary>
     public void Take(long number)
     {
         Invariant.That(IsNew(number));
@@ -24,7 +24,8 @@ internal sealed class ReplayWindow
         else
         {
             for (; _end <= number; _end++)
-                Word(_end) &= ~Bit(_end); // what was there is now too old
+                // Clear the bit because it belonged to a packet number that has left the window.
+                Word(_end) &= ~Bit(_end);
         }
         if (number >= _end)
             _end = number + 1;

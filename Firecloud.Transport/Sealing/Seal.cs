@@ -1,5 +1,5 @@
-// Seal.cs - what protects a datagram on its way. Without a secret a CRC32C (Castagnoli, as in RFC 3720, appendix B.4) against
-// damage; with one AES-256-GCM: SessionSeal for the packets of a session, HandshakeSeal for all that comes before.
+// Packet protection. Without a secret, a CRC32C checksum (RFC 3720, appendix B.4) detects corruption. With a secret, datagrams
+// are encrypted with AES-256-GCM: SessionSeal protects session packets, and HandshakeSeal protects all other datagrams.
 using System.Buffers.Binary;
 using System.Numerics;
 using System.Runtime.InteropServices;
@@ -9,17 +9,21 @@ namespace Firecloud.Transport.Sealing;
 
 internal interface ISeal
 {
-    /// <summary>Which key it seals with, as written to the header; 0 for none.</summary>
+    /// <summary>Gets the key ID that is written to the header, or 0 if no key is used.</summary>
     byte KeyId { get; }
 
-    /// <summary>Bytes of the trailer.</summary>
+    /// <summary>Gets the size of the trailer in bytes.</summary>
     int Overhead { get; }
 
-    /// <summary>Seals a whole datagram in place: header, payload and <see cref="Overhead"/> bytes of room. Writes the header's
-    /// key id if it is 0.</summary>
+    /// <summary>
+    /// Protects a datagram in place. The buffer must contain the header, the payload and <see cref="Overhead"/> bytes for the
+    /// trailer. The key ID is written to the header if that field is 0.
+    /// </summary>
     void Close(Span<byte> datagram);
 
-    /// <summary>Checks and opens a whole datagram of at least header and trailer, in place.</summary>
+    /// <summary>
+    /// Verifies and decrypts a datagram in place. The datagram must contain at least the header and the trailer.
+    /// </summary>
     DatagramError Open(Span<byte> datagram);
 }
 
@@ -42,7 +46,7 @@ internal sealed class ChecksumSeal : ISeal
     private static uint Checksum(ReadOnlySpan<byte> bytes)
     {
         var crc = BitOperations.Crc32C(uint.MaxValue, BinaryPrimitives.ReadUInt16LittleEndian(bytes));
-        crc = BitOperations.Crc32C(crc, (byte)0); // the hops, which relays change
+        crc = BitOperations.Crc32C(crc, (byte)0); // The hops field is treated as 0 because relays modify it.
         bytes = bytes[(DatagramHeader.HopsAt + 1)..];
         foreach (var word in MemoryMarshal.Cast<byte, ulong>(bytes))
             crc = BitOperations.Crc32C(crc, word);

@@ -1,26 +1,28 @@
-// SessionKeys.cs - the keys of a session and their derivation.
+// Derives the keys of a session according to the Noise pattern NNpsk0 (noiseprotocol.org/noise.html, sections 7 and 9). The
+// secret protects the handshake (psk), each endpoint sends a fresh X25519 key (e, e), and HKDF-Extract mixes their shared value
+// (ee) into the secret, like Noise's MixKey. The keys also depend on the digests of both endpoints' handshake fields, so
+// endpoints that saw different handshakes derive different keys.
 //
-// SECRECY  The derivation follows the Noise pattern NNpsk0 (noiseprotocol.org/noise.html, sections 7 and 9). The secret seals
-//          the handshake (psk), each side sends a fresh X25519 key in it (e, e), and HKDF-Extract mixes their shared value (ee)
-//          into the secret, like Noise's MixKey. The keys also depend on the digests of both sides' handshake fields, so two
-//          sides that saw different handshakes derive different keys. The secret alone does not reveal ee. A recorded session
-//          therefore stays confidential, even from a client or member that has the same secret.
+// The secret alone does not reveal ee. A recorded session therefore stays confidential, even from a client or member that has the
+// same secret.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 
 namespace Firecloud.Transport.Sealing;
 
-/// <summary>What two key pairs agreed on.</summary>
-/// <param name="Shared">32 bytes; belongs to the session, which wipes it at its end.</param>
-/// <param name="Mine">Digest of this side's handshake.</param>
-/// <param name="Theirs">Digest of the peer's.</param>
+/// <summary>The result of the key agreement in a handshake.</summary>
+/// <param name="Shared">The 32-byte shared secret, which the session owns and clears when it ends.</param>
+/// <param name="Mine">The digest of the local handshake fields.</param>
+/// <param name="Theirs">The digest of the peer's handshake fields.</param>
 internal sealed record Agreement(byte[] Shared, Bytes32 Mine, Bytes32 Theirs)
 {
-    /// <summary>As the peer sees it.</summary>
+    /// <summary>Returns the same agreement from the peer's point of view.</summary>
     public Agreement Turned() => new(Shared, Theirs, Mine);
 }
 
-/// <summary>The keys of one direction under one secret; the last few are kept, by epoch.</summary>
+/// <summary>
+/// Derives the packet protection keys for one direction of a session, and caches the keys of the most recent key epochs.
+/// </summary>
 internal sealed class SessionKeys : IDisposable
 {
     private const int Kept = 4;

@@ -1,10 +1,12 @@
-// SessionSeal.cs - seals the packets of one session. Keys are another one for each direction, for each session, and for each 2^22
-// packets, as one key should not see much more (RFC 9001, section 6.6); SessionKeys.cs has where they come from. The nonce is the
-// packet number, which is never used again under a key.
+// Encrypts and authenticates the packets of one session. Each direction has its own key, which is replaced every 2^22 packets to
+// stay within the AEAD usage limits (RFC 9001, section 6.6). SessionKeys derives the keys. The nonce is the packet number, which
+// is never reused with the same key.
 //
-// KEYS    each side seals with the secret under which it agreed; that may be two different ones when both began at once while
-//         secrets are changed. So a packet is opened with the secret that its header names, if it is of the same owner.
-// WATCH   not for two threads at once: it lives under its link's lock.
+// Each endpoint sends with the secret of its own handshake. The two secrets can differ if both endpoints start a handshake
+// concurrently during a secret rotation. A received packet is therefore decrypted with the secret that its header names, provided
+// that the secret has the same owner.
+//
+// This class is not thread-safe. The lock of the owning link protects it.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 using Firecloud.Transport.Datagrams;
@@ -13,10 +15,12 @@ namespace Firecloud.Transport.Sealing;
 
 internal sealed class SessionSeal : ISeal, IDisposable
 {
-    /// <summary>Packets sealed with one key.</summary>
+    /// <summary>The number of packets that are encrypted with one key.</summary>
     public const long PacketsPerKey = 1L << 22;
 
-    /// <summary>After a forgery, authentic packets until exceptions are taken as the cheaper way again.</summary>
+    /// <summary>
+    /// The number of authentic packets after a forged packet for which the slower, exception-free decryption is used.
+    /// </summary>
     private const int WaryFor = 1_000;
 
     private readonly SecretKey _secret;
@@ -55,7 +59,7 @@ internal sealed class SessionSeal : ISeal, IDisposable
             return DatagramError.WrongKey;
         if (!_window.IsNew(number))
             return DatagramError.Replayed;
-        // Any epoch ahead: after a long cut the numbers that were lost in it may be many.
+        // Accept any later key epoch, because many packet numbers may have been lost during a long link failure.
         var key = keys.At(number / PacketsPerKey);
         var opened = _wary > 0 ? Gcm.TryOpenQuietly(key, nonce, datagram, Overhead) : Gcm.TryOpen(key, nonce, datagram, Overhead);
         if (!opened)

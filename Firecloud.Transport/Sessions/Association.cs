@@ -1,20 +1,26 @@
-// Association.cs - one of Akka's streams, both directions, within a session. State changes happen under the session's lock.
+// An association is a bidirectional stream within a session that carries one Akka.Remote connection. The lock of the owning link
+// protects its state.
 namespace Firecloud.Transport.Sessions;
 
 internal enum AssociationState
 {
-    Opening, // we asked, the peer has not answered
+    Opening, // The local endpoint has requested the association and is waiting for the peer's response.
     Open,
-    Closing, // we closed; the rest is flushed
+    Closing, // The local endpoint has closed the association and is sending the remaining data.
     Closed,
 }
 
-/// <summary>Where an association's messages go. Called under the session's lock: it must be quick and must not throw.</summary>
+/// <summary>
+/// Receives the messages of an association. Implementations must return quickly and must not throw, because they are called under
+/// the link lock.
+/// </summary>
 internal interface IAssociationSink
 {
     void Deliver(ReadOnlyMemory<byte> message);
 
-    /// <summary>The peer closed it or went away. Called at most once, last.</summary>
+    /// <summary>
+    /// Called when the peer closes the association or the session ends. This is the last call and occurs at most once.
+    /// </summary>
     void Closed();
 }
 
@@ -30,21 +36,26 @@ internal sealed class Association(long id, Session session, StreamSender sender,
 
     public AssociationState State { get; set; }
 
-    /// <summary>Set before the first message can arrive.</summary>
+    /// <summary>Gets or sets the receiver of incoming messages, which must be set before the first message can arrive.</summary>
     public IAssociationSink? Sink { get; set; }
 
-    /// <summary>Called once when the peer accepts (true) or refuses or vanishes (false). Only for those that we opened.</summary>
+    /// <summary>
+    /// Gets or sets the callback for a locally opened association. The callback is invoked once, with true if the peer accepts
+    /// the association and false otherwise.
+    /// </summary>
     public Action<bool>? Opened { get; set; }
 
-    /// <summary>Where the peer's stream ends, once it closed it; -1 before.</summary>
+    /// <summary>Gets or sets the final size of the peer's stream, or -1 if the peer has not closed the stream.</summary>
     public long PeerEnd { get; set; } = -1;
 
-    /// <summary>When we closed it, microseconds.</summary>
+    /// <summary>Gets or sets the time at which the local endpoint closed the association, in microseconds.</summary>
     public long ClosedAtUs { get; set; }
 
-    /// <summary>The peer has our CLOSE.</summary>
+    /// <summary>Gets or sets whether the peer has acknowledged the local CLOSE frame.</summary>
     public bool CloseAcked { get; set; }
 
-    /// <summary>Whether nothing of it waits to be sent or acknowledged.</summary>
+    /// <summary>
+    /// Gets whether the association was closed locally and the peer has acknowledged all data and the CLOSE frame.
+    /// </summary>
     public bool IsFinished => State == AssociationState.Closing && CloseAcked && Sender.IsFlushed;
 }

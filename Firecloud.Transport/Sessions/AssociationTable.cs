@@ -1,12 +1,13 @@
-// AssociationTable.cs - the associations of one session: how they begin and end, what they cost, what is to be said about them.
-// Under the lock of the session's owner.
+// The lock of the owning link protects the types in this file.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Opens associations, accepts the peer's, and ends them.</summary>
+/// <summary>
+/// Opens, accepts and closes the associations of one session, charges their memory and queues their control frames.
+/// </summary>
 internal sealed class AssociationTable
 {
     private const int MaxControlFrames = 4_096;
@@ -19,12 +20,12 @@ internal sealed class AssociationTable
     private readonly Dictionary<long, Association> _byId = [];
     private readonly List<Association> _all = [];
 
-    /// <summary>Without any association.</summary>
-    /// <param name="session">Whose they are.</param>
-    /// <param name="settings">Limits.</param>
-    /// <param name="opensEven">Which ids are ours.</param>
-    /// <param name="owner">Takes or refuses those that the peer opens.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Initializes an empty association table.</summary>
+    /// <param name="session">The session that owns the associations.</param>
+    /// <param name="settings">The limits of the session.</param>
+    /// <param name="opensEven">True if the local endpoint uses even association IDs, and false if it uses odd IDs.</param>
+    /// <param name="owner">The session owner, which accepts or rejects the associations that the peer opens.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public AssociationTable(Session session, SessionSettings settings, bool opensEven, ISessionOwner owner, long nowUs)
     {
         (_session, _settings, _owner, LastUsedUs) = (session, settings, owner, nowUs);
@@ -33,16 +34,18 @@ internal sealed class AssociationTable
 
     public List<Association> All => _all;
 
-    /// <summary>OPEN, OPEN_OK and CLOSE frames that wait to be sent.</summary>
+    /// <summary>Gets the queue of OPEN, OPEN_OK and CLOSE frames to send.</summary>
     public Queue<FrameRecord> Control { get; } = new();
 
-    /// <summary>When one last opened, closed or carried a message, microseconds.</summary>
+    /// <summary>Gets the time at which an association was last opened or closed or received data, in microseconds.</summary>
     public long LastUsedUs { get; private set; }
 
-    /// <summary>Whether the peer is needed, so that its silence matters.</summary>
+    /// <summary>
+    /// Gets whether the session is persistent or has associations, in which case the peer's liveness is monitored.
+    /// </summary>
     public bool AreInUse => _settings.Kept || _all.Count > 0;
 
-    /// <summary>Whether one of them has something to send.</summary>
+    /// <summary>Gets whether any association has data to send.</summary>
     public bool HaveData
     {
         get
@@ -58,8 +61,8 @@ internal sealed class AssociationTable
 
     public Association? Find(long id) => _byId.TryGetValue(id, out var association) ? association : null;
 
-    /// <summary>Asks the peer for a new one.</summary>
-    /// <returns>Null when there are too many.</returns>
+    /// <summary>Creates an association and queues its OPEN frame.</summary>
+    /// <returns>The association, or null if the association limit or the memory budget is exhausted.</returns>
     public Association? Open(long nowUs)
     {
         if (!MayAdd())
@@ -69,7 +72,7 @@ internal sealed class AssociationTable
         return association;
     }
 
-    /// <summary>Closes one of ours or the peer's: what was written is flushed first. Idempotent.</summary>
+    /// <summary>Closes an association after its queued data has been sent. This method is idempotent.</summary>
     public void Close(Association association, long nowUs)
     {
         if (association.State is AssociationState.Closing or AssociationState.Closed)
@@ -80,7 +83,7 @@ internal sealed class AssociationTable
         TakeOpened(association)?.Invoke(false);
     }
 
-    /// <summary>Ends all: each is told, once.</summary>
+    /// <summary>Ends all associations and notifies each of them once.</summary>
     public void End()
     {
         foreach (var association in _all.ToArray())
@@ -88,11 +91,12 @@ internal sealed class AssociationTable
         Control.Clear();
     }
 
-    /// <summary>The peer asks for one.</summary>
-    /// <returns>False when it broke the limits.</returns>
+    /// <summary>Processes an OPEN frame from the peer.</summary>
+    /// <returns>False if the peer violated the protocol limits.</returns>
     public bool OnOpen(long id, long nowUs)
     {
-        // Answers wait in the control queue: a peer that asks without taking answers must not grow it.
+        // Limit the control queue, so that a peer that sends OPEN frames without acknowledging the responses cannot grow it
+        // without bound.
         if (_ids.IsOurs(id) || Control.Count > MaxControlFrames)
             return false;
         if (_byId.ContainsKey(id))
@@ -117,7 +121,7 @@ internal sealed class AssociationTable
         return true;
     }
 
-    /// <summary>The peer accepted one of ours.</summary>
+    /// <summary>Marks a locally opened association as accepted by the peer.</summary>
     public static void OnAccepted(Association association)
     {
         if (association.State != AssociationState.Opening)
@@ -126,7 +130,9 @@ internal sealed class AssociationTable
         TakeOpened(association)?.Invoke(true);
     }
 
-    /// <summary>Something of it came: a piece of its stream, or its end.</summary>
+    /// <summary>
+    /// Records that a STREAM or CLOSE frame arrived, and ends the association if the peer's stream is complete.
+    /// </summary>
     public void OnUsed(Association association, long nowUs)
     {
         LastUsedUs = nowUs;
@@ -134,7 +140,7 @@ internal sealed class AssociationTable
             EndByPeer(association);
     }
 
-    /// <summary>A frame arrived at the peer.</summary>
+    /// <summary>Records that the peer has acknowledged a frame.</summary>
     public void OnAcked(in FrameRecord frame)
     {
         if (frame.Association is not { } association || association.State == AssociationState.Closed)
@@ -147,7 +153,7 @@ internal sealed class AssociationTable
             Remove(association);
     }
 
-    /// <summary>A frame is to be sent again.</summary>
+    /// <summary>Queues a frame for retransmission.</summary>
     public void SendAgain(in FrameRecord frame)
     {
         if (frame.Type == FrameType.Stream)
@@ -156,8 +162,8 @@ internal sealed class AssociationTable
             Control.Enqueue(frame);
     }
 
-    /// <summary>Drops the messages that nobody waits for any more: the link is dead.</summary>
-    /// <returns>How many.</returns>
+    /// <summary>Drops the unsent messages of all associations after the peer has become unreachable.</summary>
+    /// <returns>The number of dropped messages.</returns>
     public int DropWaiting()
     {
         var dropped = 0;
@@ -166,7 +172,7 @@ internal sealed class AssociationTable
         return dropped;
     }
 
-    /// <summary>Ends those that were closed long ago and whose peer takes too long.</summary>
+    /// <summary>Aborts the closing associations whose data the peer has not acknowledged within the linger time.</summary>
     public void AbandonSlowClosers(long nowUs)
     {
         for (var i = _all.Count - 1; i >= 0; i--)
@@ -180,7 +186,7 @@ internal sealed class AssociationTable
         }
     }
 
-    // Takes what the association costs.
+    // Checks the association limit and reserves the memory of one association from the client budget.
     private bool MayAdd() =>
         _all.Count < _settings.MaxAssociations && _settings.Account?.TryTake(ClientBudgets.AssociationBytes) != false;
 
@@ -225,11 +231,15 @@ internal sealed class AssociationTable
     }
 }
 
-/// <summary>Numbers of associations: even ones are opened by one side, odd ones by the other, each once.</summary>
-/// <param name="opensEven">Which are ours.</param>
+/// <summary>
+/// Allocates association IDs and tracks the IDs that the peer has used. One endpoint uses even IDs and the other uses odd IDs.
+/// IDs are never reused.
+/// </summary>
+/// <param name="opensEven">True if the local endpoint uses even IDs, and false if it uses odd IDs.</param>
 internal sealed class AssociationIds(bool opensEven)
 {
-    private readonly RangeSet _peers = new(); // halved, so that they merge
+    // The peer's IDs are stored divided by two, so that consecutive IDs merge into one range.
+    private readonly RangeSet _peers = new();
     private long _next = opensEven ? 0 : 1;
 
     public long Next()
@@ -241,10 +251,10 @@ internal sealed class AssociationIds(bool opensEven)
 
     public bool IsOurs(long id) => (id & 1) == (_next & 1);
 
-    /// <summary>Notes an id that the peer uses.</summary>
-    /// <param name="id">One of the peer's.</param>
-    /// <param name="isFresh">Whether it is used for the first time.</param>
-    /// <returns>False when the peer leaves out too many.</returns>
+    /// <summary>Records an association ID that the peer has used.</summary>
+    /// <param name="id">An association ID with the peer's parity.</param>
+    /// <param name="isFresh">True if the peer has not used the ID before.</param>
+    /// <returns>False if the peer has left too many gaps in its IDs.</returns>
     public bool TryTake(long id, out bool isFresh)
     {
         isFresh = _peers.Add(id >> 1, (id >> 1) + 1) > 0;

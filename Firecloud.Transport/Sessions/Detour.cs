@@ -1,26 +1,31 @@
-// Detour.cs - the way that datagrams take while a cut is so fresh that the routes don't tell of it yet. Under the lock of the
-// session's owner.
+// Selects a fallback path immediately after a link failure, before the router has detected the failure. The lock of the owning
+// link protects this state.
 using Firecloud.Transport.Congestion;
 
 namespace Firecloud.Transport.Sessions;
 
 internal struct Detour()
 {
-    /// <summary>For how long datagrams go over the second path, microseconds: until the routes tell.</summary>
+    /// <summary>
+    /// The time for which the fallback path is used, in microseconds. The router is expected to update its routes within this
+    /// time.
+    /// </summary>
     private const long LastsUs = 300_000;
 
     private SentWay _way = SentWay.Route;
     private long _untilUs = long.MinValue;
 
-    /// <summary>The way of ordinary datagrams now.</summary>
+    /// <summary>Returns the path selection that currently applies to regular datagrams.</summary>
     public readonly SentWay At(long nowUs) => nowUs < _untilUs ? _way : SentWay.Route;
 
-    /// <summary>Learns from an ACK frame. When only what went over a second path arrives, everything goes there: until the routes
-    /// tell. If it took all paths, the next probe takes them at once. Anything that arrived by the route ends it: a peer that is
-    /// only busy acknowledges that too.</summary>
-    /// <param name="acked">Packets that the frame acknowledged.</param>
-    /// <param name="lost">Packets that it showed to be lost.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>
+    /// Updates the fallback state from an ACK frame. If packets on the primary path are lost while redundant copies arrive,
+    /// traffic moves to the secondary path. If only packets sent over all paths arrive, the next probe also uses all paths. An
+    /// acknowledged packet on the primary path ends the fallback, because that path still works.
+    /// </summary>
+    /// <param name="acked">The packets that the ACK frame newly acknowledged.</param>
+    /// <param name="lost">The packets that were declared lost as a result of the ACK frame.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void Learn(List<SentPacket> acked, List<SentPacket> lost, long nowUs)
     {
         var best = SentWay.All;

@@ -1,38 +1,37 @@
-// Envelope.cs - what every datagram of a session has around its frames: header, number, seal.
-// Under the lock of the session's owner.
+// The lock of the owning link protects this class.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Makes datagrams of payloads. Numbers are never used twice.</summary>
-/// <param name="token">The session's.</param>
-/// <param name="seal">The session's.</param>
-/// <param name="counters">The session's.</param>
+/// <summary>Adds the header and the packet protection to the payloads of a session. Packet numbers are never reused.</summary>
+/// <param name="token">The session token.</param>
+/// <param name="seal">The packet protection of the session.</param>
+/// <param name="counters">The counters of the session.</param>
 internal sealed class Envelope(ulong token, ISeal seal, SessionCounters counters)
 {
     public ulong Token => token;
 
     public ISeal Seal => seal;
 
-    /// <summary>Bytes around a payload.</summary>
+    /// <summary>Gets the combined size of the header and the trailer in bytes.</summary>
     public int Overhead => DatagramHeader.Size + seal.Overhead;
 
-    /// <summary>Ids of both sides.</summary>
+    /// <summary>Gets or sets the origin and destination IDs that are written to the header.</summary>
     public (ushort Origin, ushort Destination) Ids { get; set; } = (DatagramHeader.Unnumbered, DatagramHeader.Unnumbered);
 
-    /// <summary>That of the datagram that is closed next.</summary>
+    /// <summary>Gets the packet number of the next datagram.</summary>
     public long NextNumber { get; private set; }
 
-    /// <summary>The part of a datagram that its frames are written to.</summary>
-    /// <param name="datagram">All of it.</param>
-    /// <param name="size">Its length at most, bytes.</param>
+    /// <summary>Returns the slice of a datagram buffer to which frames are written.</summary>
+    /// <param name="datagram">The buffer for the complete datagram.</param>
+    /// <param name="size">The maximum size of the datagram in bytes.</param>
     public Span<byte> Payload(Span<byte> datagram, int size) => datagram[DatagramHeader.Size..(size - seal.Overhead)];
 
-    /// <summary>Completes a datagram.</summary>
-    /// <param name="datagram">With its frames in place.</param>
-    /// <param name="payload">Length of the frames, bytes.</param>
-    /// <returns>Length of the datagram, bytes.</returns>
+    /// <summary>Writes the header of a datagram, assigns the next packet number and seals the datagram.</summary>
+    /// <param name="datagram">The datagram buffer, which already contains the frames.</param>
+    /// <param name="payload">The total length of the frames in bytes.</param>
+    /// <returns>The length of the datagram in bytes.</returns>
     public int Close(Span<byte> datagram, int payload)
     {
         var length = payload + Overhead;

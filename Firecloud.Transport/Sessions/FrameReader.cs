@@ -1,4 +1,4 @@
-// FrameReader.cs - the frames of a datagram, each to where it belongs. Under the lock of the session's owner.
+// The lock of the owning link protects this class.
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;
@@ -6,16 +6,16 @@ namespace Firecloud.Transport.Sessions;
 internal enum FrameResult
 {
     Ok,
-    Malformed, // this datagram is dropped from here on
-    Violation, // the peer broke the protocol's limits: the session must end
+    Malformed, // The rest of the datagram is dropped.
+    Violation, // The peer violated the protocol limits, so the session must be closed.
 }
 
-/// <summary>Reads what the peer sent.</summary>
-/// <param name="associations">Get their frames.</param>
-/// <param name="sent">Gets acknowledgements.</param>
-/// <param name="envelope">Knows which numbers were used.</param>
-/// <param name="liveness">Is told of round trips.</param>
-/// <param name="counters">The session's.</param>
+/// <summary>Parses the frames of received packets and dispatches them to the components of the session.</summary>
+/// <param name="associations">The association table, which receives STREAM and control frames.</param>
+/// <param name="sent">The sent packet tracker, which receives ACK frames.</param>
+/// <param name="envelope">The packet envelope, which provides the next unused packet number.</param>
+/// <param name="liveness">The failure detector, which is notified of completed round trips.</param>
+/// <param name="counters">The counters of the session.</param>
 internal sealed class FrameReader(
     AssociationTable associations,
     SentPackets sent,
@@ -27,13 +27,13 @@ internal sealed class FrameReader(
     private readonly AckFrame _ack = new();
     private readonly List<ReadOnlyMemory<byte>> _completed = [];
 
-    /// <summary>The peer said goodbye.</summary>
+    /// <summary>Gets whether the peer has closed the session with a BYE frame.</summary>
     public bool PeerLeft { get; private set; }
 
-    /// <summary>Reads all frames of a datagram.</summary>
-    /// <param name="payload">The frames.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="isEliciting">Whether one of them asks for an acknowledgement.</param>
+    /// <summary>Processes all frames of a packet.</summary>
+    /// <param name="payload">The decrypted payload of the packet.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="isEliciting">True if the packet contains an ack-eliciting frame.</param>
     public FrameResult Read(ReadOnlySpan<byte> payload, long nowUs, out bool isEliciting)
     {
         isEliciting = false;
@@ -57,7 +57,7 @@ internal sealed class FrameReader(
                 if (!_ack.TryRead(ref from))
                     return FrameResult.Malformed;
                 if (_ack.Largest >= envelope.NextNumber)
-                    return FrameResult.Violation; // acknowledges what was never sent
+                    return FrameResult.Violation; // The peer acknowledged a packet that was never sent.
                 if (sent.OnAck(_ack, nowUs))
                     liveness.OnRoundTrip(owesMore: sent.BytesInFlight > 0, nowUs);
                 return FrameResult.Ok;
@@ -117,8 +117,9 @@ internal sealed class FrameReader(
         var data = from[..(int)length];
         from = from[(int)length..];
         if (associations.Find(id) is not { } association)
-            return FrameResult.Ok; // closed before: late bytes
-        AssociationTable.OnAccepted(association); // whoever writes has accepted; the OPEN_OK was lost or comes later
+            return FrameResult.Ok; // Ignore late data for an association that is already closed.
+        // Stream data implies that the peer accepted the association, even if its OPEN_OK frame was lost or reordered.
+        AssociationTable.OnAccepted(association);
         if (!association.Receiver.TryReceive(offset, data, _completed))
             return FrameResult.Violation;
         counters.MessagesIn += _completed.Count;

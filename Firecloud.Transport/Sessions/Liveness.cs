@@ -1,75 +1,99 @@
-// Liveness.cs - whether the peer lives, by round trips alone. Pure; under the lock of the session's owner.
+// The failure detector of a session. It does no I/O, and the lock of the owning link protects it.
 //
-// JUDGEMENT a round trip (an acknowledgement of something not acknowledged before) at least each UnreachableAfter, else the link
-//          is dead. Hearing the peer is not enough: it may not hear us.
-// DOUBT    sooner, and only when it was asked something, the peer is suspected, which only steers. How long an answer may take
-//          is learned from those before, so that a busy machine is not taken for a dead one.
+// A peer is unreachable if no round trip completes within UnreachableAfterUs. A round trip is an acknowledgement of a packet that
+// was not acknowledged before. Merely receiving datagrams is not sufficient, because the link may have failed in one direction.
+//
+// A peer that is late with an acknowledgement becomes suspected sooner. Suspicion is a hint, and safety does not depend on it.
+// The suspicion timeout adapts to recent response times, so that a busy peer is not mistaken for a failed peer.
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Judges the silence of a peer.</summary>
-/// <param name="settings">How long it may last.</param>
-/// <param name="owner">Knows of other signs of life, and is told of suspicions and of a link that works again.</param>
-/// <param name="nowUs">The time, microseconds.</param>
+/// <summary>Decides whether a peer is suspected or unreachable, based on the time since the last round trip.</summary>
+/// <param name="settings">The session settings, which provide the timeouts.</param>
+/// <param name="owner">
+/// The session owner, which reports other evidence of liveness and is notified of suspicion and recovery.
+/// </param>
+/// <param name="nowUs">The current time in microseconds.</param>
 internal sealed class Liveness(SessionSettings settings, ISessionOwner owner, long nowUs)
 {
-    /// <summary>Probes in vain that a suspicion takes: one may be lost.</summary>
+    /// <summary>
+    /// The number of probe timeouts required before a peer is suspected, so that a single lost packet causes no suspicion.
+    /// </summary>
     private const int SuspectProbes = 2;
 
-    /// <summary>So many times the longest wait seen lately may an answer take.</summary>
+    /// <summary>The suspicion timeout is this multiple of the longest recent response time.</summary>
     private const int Patience = 2;
 
-    /// <summary>But only so many times <see cref="SessionSettings.SuspectAfterUs"/>, unless a suspicion was wrong (Chandra and
-    /// Toueg 1996 let a detector learn from its mistakes): one long wait is no reason to be slow at the next failure.</summary>
+    /// <summary>
+    /// The suspicion timeout is capped at this multiple of <see cref="SessionSettings.SuspectAfterUs"/>, so that one slow
+    /// response does not delay the detection of the next failure. Only a false suspicion raises the timeout further (Chandra and
+    /// Toueg, 1996).
+    /// </summary>
     private const int MostUnlessWrong = 2;
 
-    /// <summary>What was learned counts half after this time, microseconds.</summary>
+    /// <summary>The half-life of an increased suspicion timeout, in microseconds.</summary>
     private const long PatienceHalvesUs = 1_000_000;
 
-    /// <summary>The same of what a wrong suspicion taught: under load a process stands still for its garbage collector every ten
-    /// seconds or so.</summary>
+    /// <summary>
+    /// The half-life of a timeout that a false suspicion raised, in microseconds. The value is long because garbage collection
+    /// pauses a loaded process about every ten seconds.
+    /// </summary>
     private const long MistakeHalvesUs = 20_000_000;
 
-    /// <summary>When a link looks dead but datagrams wait to be read: time until the next look, microseconds.</summary>
+    /// <summary>
+    /// The delay before the next check when a verdict is postponed, for example because the socket has unread datagrams, in
+    /// microseconds.
+    /// </summary>
     private const long LookAgainAfterUs = 5_000;
 
-    /// <summary>So long after an answer of its own a session is taken to be there when probes say that the peer is,
-    /// microseconds. The peer may have lost it, and its goodbye too.</summary>
+    /// <summary>
+    /// The time after the last session round trip for which link probes are sufficient evidence of liveness, in microseconds. The
+    /// time is limited because the peer may have closed the session and its BYE frame may have been lost.
+    /// </summary>
     private const long ProbesSufficeUs = 1_000_000;
 
     private const long Never = long.MaxValue / 2;
 
     private long _answeredAtUs = nowUs;
-    private long _askedAtUs = Never; // since when the peer owes an answer
+    private long _askedAtUs = Never; // The time since which an acknowledgement has been outstanding.
     private long _lookedAtUs = -Never;
     private long _patienceUs = settings.SuspectAfterUs;
     private long _patienceSinceUs;
     private bool _wasRefused;
 
-    /// <summary>False from <see cref="SessionSettings.UnreachableAfterUs"/> without a round trip until the next one.</summary>
+    /// <summary>
+    /// Gets whether the peer is reachable. The value is false after <see cref="SessionSettings.UnreachableAfterUs"/> without a
+    /// round trip, until the next round trip.
+    /// </summary>
     public bool Reachable { get; private set; } = true;
 
-    /// <summary>True from when an answer takes longer than usual, at least <see cref="SessionSettings.SuspectAfterUs"/>, until
-    /// one comes or the peer is unreachable.</summary>
+    /// <summary>
+    /// Gets whether the peer is suspected because an acknowledgement is overdue by at least
+    /// <see cref="SessionSettings.SuspectAfterUs"/>. The suspicion ends when the peer responds or becomes unreachable.
+    /// </summary>
     public bool Suspected { get; private set; }
 
-    /// <summary>Since when no round trip was seen, microseconds.</summary>
+    /// <summary>Gets the time of the last completed round trip, in microseconds.</summary>
     public long LastRoundTripUs { get; private set; } = nowUs;
 
-    /// <summary>When <see cref="HasDied"/> must be asked next while the peer is reachable, microseconds.</summary>
+    /// <summary>
+    /// Gets the time at which <see cref="HasDied"/> must be called next while the peer is reachable, in microseconds.
+    /// </summary>
     public long DeadlineUs =>
         Math.Max(
             _lookedAtUs + LookAgainAfterUs,
             Math.Min(LastRoundTripUs + settings.UnreachableAfterUs, Suspected ? Never : _askedAtUs + _patienceUs)
         );
 
-    /// <summary>Silence until now says nothing about the link: nobody was to answer.</summary>
+    /// <summary>Restarts the unreachability timeout after an idle period in which no response was expected.</summary>
     public void StartAnew(long nowUs)
     {
         if (Reachable)
             LastRoundTripUs = nowUs;
     }
 
-    /// <summary>This process was stopped for a while, so silence in that time means nothing.</summary>
+    /// <summary>
+    /// Extends the timeouts by the duration of a local process pause, so that the pause is not mistaken for a peer failure.
+    /// </summary>
     public void Excuse(long us)
     {
         LastRoundTripUs += us;
@@ -77,11 +101,14 @@ internal sealed class Liveness(SessionSettings settings, ISessionOwner owner, lo
             _askedAtUs += us;
     }
 
-    /// <summary>A datagram that asks for an answer leaves.</summary>
+    /// <summary>Records that an ack-eliciting packet was sent.</summary>
     public void OnAsked(long nowUs) => _askedAtUs = Math.Min(_askedAtUs, nowUs);
 
-    /// <summary>A round trip outside of the session.</summary>
-    /// <returns>Whether it counts as one of the session. It never revives a peer that is suspected or dead.</returns>
+    /// <summary>Records a round trip of the link probes, which run outside the session.</summary>
+    /// <returns>
+    /// True if the round trip counts as evidence of liveness. A link probe never clears a suspicion or makes an unreachable peer
+    /// reachable.
+    /// </returns>
     public bool OnProbeAnswered(long nowUs)
     {
         if (!Reachable || Suspected || nowUs - _answeredAtUs > ProbesSufficeUs)
@@ -90,19 +117,23 @@ internal sealed class Liveness(SessionSettings settings, ISessionOwner owner, lo
         return true;
     }
 
-    /// <summary>The peer's machine says that nobody listens there: no reason to wait, and no proof.</summary>
+    /// <summary>
+    /// Suspects the peer immediately because its host reported the UDP port as unreachable. The report is only a hint, so the
+    /// peer is not declared unreachable.
+    /// </summary>
     public void OnRefused()
     {
-        // One that answers after all is behind a firewall that refuses; a process that was killed has no second time.
+        // Act on this report only once per session. If the peer responds afterwards, a firewall caused the report, because a
+        // terminated process never resumes a session.
         if (!Reachable || Suspected || _askedAtUs == Never || _wasRefused)
             return;
         Suspected = _wasRefused = true;
         owner.OnSuspicion(true);
     }
 
-    /// <summary>The peer answered.</summary>
-    /// <param name="owesMore">Whether more is unanswered.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Records a completed round trip.</summary>
+    /// <param name="owesMore">True if other packets are still unacknowledged.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnRoundTrip(bool owesMore, long nowUs)
     {
         if (Reachable)
@@ -120,17 +151,18 @@ internal sealed class Liveness(SessionSettings settings, ISessionOwner owner, lo
         owner.OnReachability(true, TimeSpan.Zero);
     }
 
-    /// <summary>Judges the silence of a reachable peer.</summary>
-    /// <param name="probeTimeouts">Probes in vain.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Whether the link is dead from now on; the caller tells the owner when it has done its part.</returns>
+    /// <summary>Checks the timeouts of a reachable peer, and marks the peer as suspected or unreachable.</summary>
+    /// <param name="probeTimeouts">The number of probe timeouts since the last acknowledgement.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>True if the peer has just become unreachable. The caller then cleans up and notifies the session owner.</returns>
     public bool HasDied(int probeTimeouts, long nowUs)
     {
         if (nowUs < DeadlineUs)
             return false;
         var silentUs = nowUs - LastRoundTripUs;
         var isDead = silentUs >= settings.UnreachableAfterUs;
-        // The sign of life that is missing may wait in the socket; a suspicion also takes probes in vain.
+        // A suspicion also requires repeated probe timeouts. Either verdict is postponed while unread datagrams may contain the
+        // missing acknowledgement.
         var isSure = isDead || (probeTimeouts >= SuspectProbes && owner.MaySuspect(nowUs - _patienceUs));
         if (!isSure || !owner.MayDeclareUnreachable(silentUs))
         {
@@ -159,20 +191,20 @@ internal sealed class Liveness(SessionSettings settings, ISessionOwner owner, lo
     }
 }
 
-/// <summary>Asks the peer for a sign of life when nothing else did for a while.</summary>
-/// <param name="intervalUs">Between two, microseconds.</param>
-/// <param name="nowUs">The time, microseconds.</param>
+/// <summary>Schedules a keep-alive PING when the session has been idle.</summary>
+/// <param name="intervalUs">The interval between keep-alives in microseconds.</param>
+/// <param name="nowUs">The current time in microseconds.</param>
 internal sealed class Keepalive(long intervalUs, long nowUs)
 {
     private long _lastUs = nowUs;
 
-    /// <summary>Whether the next datagram is to ask.</summary>
+    /// <summary>Gets whether the next packet must contain a PING frame.</summary>
     public bool IsDue { get; private set; }
 
-    /// <summary>When <see cref="OnTimer"/> must run, microseconds.</summary>
+    /// <summary>Gets the time at which <see cref="OnTimer"/> must be called, in microseconds.</summary>
     public long DeadlineUs => _lastUs + intervalUs;
 
-    /// <summary>Asks at once.</summary>
+    /// <summary>Makes a keep-alive due immediately.</summary>
     public void Hurry() => IsDue = true;
 
     public void OnTimer(long nowUs)
@@ -181,11 +213,11 @@ internal sealed class Keepalive(long intervalUs, long nowUs)
             (IsDue, _lastUs) = (true, nowUs);
     }
 
-    /// <summary>A sign of life came by itself.</summary>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="longerUs">How much longer than usual the next one may take, microseconds.</param>
+    /// <summary>Postpones the next keep-alive because other traffic has shown that the peer is alive.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="longerUs">The delay to add to the normal keep-alive interval, in microseconds.</param>
     public void PutOff(long nowUs, long longerUs) => _lastUs = nowUs + longerUs;
 
-    /// <summary>A datagram that asks was built.</summary>
+    /// <summary>Records that a packet with a PING frame was built.</summary>
     public void OnAsked(long nowUs) => (IsDue, _lastUs) = (false, nowUs);
 }

@@ -1,18 +1,19 @@
-// PacketBuilder.cs - what goes into a session's next datagram: an acknowledgement if one is due, control frames, then pieces of
-// every association's stream by turns, as long as the congestion window or a probe allows. Under the lock of the session's owner.
+// A packet contains a pending acknowledgement, then control frames, and then stream data from the associations in round-robin
+// order. Data is sent only if the congestion window or a probe timeout allows it. The lock of the owning link protects this
+// class.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;
 
 /// <summary>Builds the datagrams of a session, one at a time.</summary>
-/// <param name="envelope">Around the frames.</param>
-/// <param name="associations">Have control frames and data.</param>
-/// <param name="received">Is to be acknowledged.</param>
-/// <param name="sent">Follows what leaves.</param>
-/// <param name="path">What the way carries.</param>
-/// <param name="liveness">Whether the link works.</param>
-/// <param name="keepalive">Asks for signs of life.</param>
+/// <param name="envelope">The packet envelope, which adds the header and the packet protection.</param>
+/// <param name="associations">The association table, which supplies control frames and stream data.</param>
+/// <param name="received">The received packet tracker, which supplies acknowledgements.</param>
+/// <param name="sent">The tracker of sent packets.</param>
+/// <param name="path">The path state, which provides the MTU, the RTT and the loss rate.</param>
+/// <param name="liveness">The failure detector, which reports whether the peer is reachable.</param>
+/// <param name="keepalive">The keep-alive timer.</param>
 internal sealed class PacketBuilder(
     Envelope envelope,
     AssociationTable associations,
@@ -23,20 +24,20 @@ internal sealed class PacketBuilder(
     Keepalive keepalive
 )
 {
-    /// <summary>Less room than this is not worth a STREAM frame, unless a message ends in it.</summary>
+    /// <summary>The minimum free space in a packet, in bytes, for which a STREAM frame is written.</summary>
     private const int MinStreamRoom = FrameWriter.StreamOverhead + 16;
 
     private bool _isRepeating;
     private int _turn;
 
-    /// <summary>How the datagram built last is to go.</summary>
+    /// <summary>Gets the paths over which the most recently built datagram must be sent.</summary>
     public SentWay Way { get; private set; }
 
-    // A dead link gets probes only, and a session without credit too; each lets one datagram through.
+    // If the peer is unreachable or the congestion window is full, only probe packets may be sent.
     private bool MaySendData =>
         sent.ProbesLeft > 0 || (keepalive.IsDue && !liveness.Reachable) || (liveness.Reachable && !sent.FillWindow);
 
-    // Only on a link that works and is used: the probe is large.
+    // Path MTU probes are large, so they are sent only on a link that is reachable and in use.
     private bool IsMtuProbeDue =>
         path.Mtu.ProbeSize > 0
         && liveness.Reachable
@@ -45,19 +46,21 @@ internal sealed class PacketBuilder(
         && sent.ProbesLeft == 0
         && !sent.FillWindow;
 
-    // Probes that stay without an answer get small: perhaps only the large ones vanish.
+    // After two probe timeouts, use the base datagram size, because the path may drop only large datagrams.
     private int DatagramLimit => sent.ProbeTimeouts < 2 ? path.Mtu.Size : PathMtu.Base;
 
     private bool HasData => sent.ProbesLeft > 0 || keepalive.IsDue || associations.Control.Count > 0 || associations.HaveData;
 
-    /// <summary>Whether <see cref="Build"/> would give a datagram now.</summary>
+    /// <summary>Returns true if <see cref="Build"/> would produce a datagram now.</summary>
     public bool WantsToSend(long nowUs) => received.IsAckDue(nowUs) || (MaySendData && HasData) || IsMtuProbeDue;
 
-    /// <summary>Fills one datagram.</summary>
-    /// <param name="datagram">Room for <see cref="SessionSettings.MaxDatagramBytes"/> bytes, at least
-    /// <see cref="PathMtu.Base"/>.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Its length; 0 when there is nothing to send.</returns>
+    /// <summary>Builds the next datagram.</summary>
+    /// <param name="datagram">
+    /// The destination buffer, which must hold <see cref="SessionSettings.MaxDatagramBytes"/> bytes and at least
+    /// <see cref="PathMtu.Base"/> bytes.
+    /// </param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>The length of the datagram in bytes, or 0 if there is nothing to send.</returns>
     public int Build(Span<byte> datagram, long nowUs)
     {
         if (!WantsToSend(nowUs))
@@ -65,7 +68,8 @@ internal sealed class PacketBuilder(
         var probeSize = IsMtuProbeDue ? path.Mtu.ProbeSize : 0;
         Way = probeSize > 0 ? SentWay.Route : NextWay(nowUs);
         var writer = new FrameWriter(envelope.Payload(datagram, probeSize > 0 ? probeSize : DatagramLimit));
-        // The acknowledgement sent before may be lost as well, and a probe gets through where others don't.
+        // Repeat the acknowledgement in packets that use redundant paths, because the previous acknowledgement may have been lost
+        // on the primary path.
         if (received.IsAckPending || (Way is SentWay.Both or SentWay.All && received.Any))
             received.WriteAck(ref writer, nowUs);
         if (probeSize > 0)
@@ -85,7 +89,7 @@ internal sealed class PacketBuilder(
         {
             return sent.ProbeTimeouts > 1 || detour == SentWay.All ? SentWay.All : SentWay.Both;
         }
-        // Copies of everything over all paths would make an overload worse: there only the probes get through, two at a time.
+        // Only probe packets use all paths, because duplicating all traffic would worsen congestion.
         return detour == SentWay.All ? SentWay.Route : detour;
     }
 
@@ -113,9 +117,9 @@ internal sealed class PacketBuilder(
         RepeatLastOfBurst(packet);
     }
 
-    // When the last packet of a burst is lost, nothing behind it shows that, and its messages wait for a probe time-out: many
-    // round trips. On a link that loses by chance it goes twice. Not on one that loses because a buffer overflows, which also
-    // fills it: there repeating would make it worse.
+    // If the last packet of a burst is lost, no later packet reveals the loss, so recovery needs a probe timeout of many round
+    // trips. That packet is therefore sent twice on a path with random loss. It is not duplicated on a congested path, where
+    // copies would add to the congestion.
     private void RepeatLastOfBurst(SentPacket packet)
     {
         if (HasData)
@@ -126,7 +130,7 @@ internal sealed class PacketBuilder(
             sent.Repeat(packet);
     }
 
-    // Nothing but a PING: its loss is likely and must not delay anything.
+    // The probe carries no data, because it is likely to be lost and must not delay any message.
     private void WriteMtuProbe(ref FrameWriter writer, long nowUs)
     {
         writer.Ping();
@@ -148,7 +152,7 @@ internal sealed class PacketBuilder(
     {
         switch (frame.Type)
         {
-            // A question whose asker has left is not asked again; its CLOSE follows.
+            // Do not retransmit the OPEN frame of an association that has been closed in the meantime. A CLOSE frame follows.
             case FrameType.Open when frame.Association is { State: AssociationState.Closed }:
                 return;
             case FrameType.Close:
@@ -169,7 +173,7 @@ internal sealed class PacketBuilder(
             var association = all[(_turn + i) % all.Count];
             if (association.State == AssociationState.Opening)
                 continue;
-            // Lost pieces come one range at a time, so ask until the association has no more or the datagram is full.
+            // The sender returns lost data one range at a time, so loop until it has no more data or the datagram is full.
             while (writer.Left >= MinStreamRoom && association.Sender.HasData)
             {
                 var count = writer.Stream(association.Id, association.Sender, out var offset);

@@ -1,14 +1,15 @@
-// ReceivedPackets.cs - which packets of the peer came, and when they are to be acknowledged (RFC 9000, section 13.2).
-// Pure; under the lock of the session's owner.
+// Acknowledgements are generated as described in RFC 9000, section 13.2. The lock of the owning link protects this class.
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Tells duplicates, and owes the peer acknowledgements.</summary>
-/// <param name="ackDelayUs">Longest time that one is held back, microseconds.</param>
+/// <summary>Tracks received packets to detect duplicates and to schedule acknowledgements.</summary>
+/// <param name="ackDelayUs">The maximum acknowledgement delay in microseconds.</param>
 internal sealed class ReceivedPackets(long ackDelayUs)
 {
-    /// <summary>Ack-eliciting packets after which an acknowledgement goes at once (RFC 9000, section 13.2.2).</summary>
+    /// <summary>
+    /// The number of ack-eliciting packets after which an acknowledgement is sent immediately (RFC 9000, section 13.2.2).
+    /// </summary>
     private const int PacketsPerAck = 2;
 
     private readonly AckRanges _numbers = new();
@@ -16,25 +17,27 @@ internal sealed class ReceivedPackets(long ackDelayUs)
     private int _elicitingSinceAck;
     private long _largestAtUs;
 
-    /// <summary>Whether there is something to acknowledge, now or at leisure.</summary>
+    /// <summary>Gets whether an immediate or delayed acknowledgement is pending.</summary>
     public bool IsAckPending { get; private set; }
 
-    /// <summary>When an acknowledgement must leave, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time by which the pending acknowledgement must be sent, in microseconds, or long.MaxValue if none is pending.
+    /// </summary>
     public long DeadlineUs { get; private set; } = long.MaxValue;
 
     public bool Any => _numbers.Largest >= 0;
 
-    /// <summary>Notes that a packet came.</summary>
-    /// <param name="number">Its number.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <param name="inOrder">Whether it follows the largest one before it.</param>
-    /// <returns>False when it had come before.</returns>
+    /// <summary>Records a received packet.</summary>
+    /// <param name="number">The packet number.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <param name="inOrder">True if the packet number directly follows the largest number received so far.</param>
+    /// <returns>False if the packet is a duplicate.</returns>
     public bool Add(long number, long nowUs, out bool inOrder)
     {
         inOrder = number == _numbers.Largest + 1;
         if (!_numbers.Add(number))
         {
-            // Perhaps our acknowledgement was lost: repeat it, at leisure.
+            // A duplicate suggests that the previous acknowledgement was lost, so schedule a delayed acknowledgement.
             Owe(nowUs, atOnce: false);
             return false;
         }
@@ -43,7 +46,7 @@ internal sealed class ReceivedPackets(long ackDelayUs)
         return true;
     }
 
-    /// <summary>The packet asks for an acknowledgement.</summary>
+    /// <summary>Schedules an acknowledgement for an ack-eliciting packet.</summary>
     public void OnEliciting(bool inOrder, long nowUs)
     {
         _elicitingSinceAck++;
@@ -52,7 +55,7 @@ internal sealed class ReceivedPackets(long ackDelayUs)
 
     public bool IsAckDue(long nowUs) => IsAckPending && (_ackAtOnce || nowUs >= DeadlineUs);
 
-    /// <summary>Writes the acknowledgement of all that came.</summary>
+    /// <summary>Writes an ACK frame for the received packets and clears the pending acknowledgement.</summary>
     public void WriteAck(ref FrameWriter writer, long nowUs)
     {
         writer.Ack(_numbers, nowUs - _largestAtUs);

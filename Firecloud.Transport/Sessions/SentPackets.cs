@@ -1,16 +1,17 @@
-// SentPackets.cs - what becomes of a session's packets: acknowledged, lost and sent again, or probed for. After RFC 9002.
-// Pure; under the lock of the session's owner, like all parts of a session.
+// Loss recovery follows RFC 9002. This class does no I/O, and the lock of the owning link protects it.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Follows each packet until it has arrived, and gives what was lost back to be sent again.</summary>
-/// <param name="loss">Packets in flight.</param>
-/// <param name="path">What they tell of the way.</param>
-/// <param name="associations">Where their frames are from.</param>
-/// <param name="owner">Is told of black holes.</param>
-/// <param name="counters">The session's.</param>
+/// <summary>
+/// Tracks each sent packet until it is acknowledged or lost, and queues the frames of lost packets for retransmission.
+/// </summary>
+/// <param name="loss">The loss detection state, which holds the packets in flight.</param>
+/// <param name="path">The path state, which is updated on each acknowledgement and loss.</param>
+/// <param name="associations">The association table, which retransmits lost frames.</param>
+/// <param name="owner">The session owner, which is notified of path MTU black holes.</param>
+/// <param name="counters">The counters of the session.</param>
 internal sealed class SentPackets(
     LossDetection loss,
     PathState path,
@@ -21,14 +22,20 @@ internal sealed class SentPackets(
 {
     private const int MaxIdleProbes = 20;
 
-    /// <summary>Probes of a dead link that are remembered, to recognise their acknowledgement.</summary>
+    /// <summary>
+    /// The maximum number of probe packets that are tracked while the peer is unreachable, so that their acknowledgements are
+    /// recognized.
+    /// </summary>
     private const int MaxDeadProbes = 8;
 
     private readonly List<SentPacket> _acked = [];
     private readonly List<SentPacket> _lost = [];
     private Detour _detour = new();
 
-    /// <summary>Datagrams that may leave though the window is full or the link dead: a probe time-out gives them.</summary>
+    /// <summary>
+    /// Gets the number of probe packets that may be sent even if the congestion window is full or the peer is unreachable. A
+    /// probe timeout sets this allowance.
+    /// </summary>
     public int ProbesLeft { get; private set; }
 
     public long BytesInFlight => loss.BytesInFlight;
@@ -37,21 +44,25 @@ internal sealed class SentPackets(
 
     public long LargestAcked => loss.LargestAcked;
 
-    /// <summary>Probe time-outs since the last acknowledgement.</summary>
+    /// <summary>Gets the number of probe timeouts since the last acknowledgement.</summary>
     public int ProbeTimeouts => loss.ProbeCount;
 
-    /// <summary>When <see cref="OnTimer"/> must run, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Gets the time at which <see cref="OnTimer"/> must be called, in microseconds, or long.MaxValue if no timer is needed.
+    /// </summary>
     public long DeadlineUs => loss.DeadlineUs;
 
-    /// <summary>The way of ordinary datagrams now.</summary>
+    /// <summary>Returns the path selection that currently applies to regular datagrams.</summary>
     public SentWay WayAt(long nowUs) => _detour.At(nowUs);
 
-    /// <summary>A packet to be filled and then sent (<see cref="OnSent"/>) or given back (<see cref="Return"/>).</summary>
+    /// <summary>
+    /// Rents a packet record from the pool. The caller must pass the record to <see cref="OnSent"/> or <see cref="Return"/>.
+    /// </summary>
     public SentPacket Rent() => loss.Spare.TryPop(out var spare) ? spare : new SentPacket();
 
     public void Return(SentPacket packet) => loss.Spare.Push(packet);
 
-    /// <summary>A packet that asks for an acknowledgement leaves.</summary>
+    /// <summary>Records that an ack-eliciting packet was sent.</summary>
     public void OnSent(SentPacket packet)
     {
         loss.OnSent(packet);
@@ -59,17 +70,17 @@ internal sealed class SentPackets(
             path.Mtu.OnProbeSent(packet.Bytes);
     }
 
-    /// <summary>A datagram with data was built: one probe less.</summary>
+    /// <summary>Decrements the probe allowance after a data packet has been built.</summary>
     public void UseProbe() => ProbesLeft = Math.Max(0, ProbesLeft - 1);
 
-    /// <summary>Takes an ACK frame.</summary>
-    /// <param name="ack">Its numbers must have been sent.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Whether it shows a round trip: it acknowledges something that was not acknowledged before.</returns>
+    /// <summary>Processes an ACK frame.</summary>
+    /// <param name="ack">The ACK frame, which must only contain packet numbers that were sent.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>True if the frame completes a round trip by acknowledging a packet for the first time.</returns>
     public bool OnAck(AckFrame ack, long nowUs)
     {
         var inFlight = loss.BytesInFlight;
-        // A late acknowledgement of a packet given up is a sign of life too.
+        // A late acknowledgement of a packet that was declared lost also proves that the peer is alive.
         var progress = ack.Largest > loss.LargestAcked;
         var spurious = loss.OnAck(ack, nowUs, _acked, _lost);
         path.OnSpurious(spurious);
@@ -90,9 +101,9 @@ internal sealed class SentPackets(
         return progress;
     }
 
-    /// <summary>Finds what is lost by now, and probes when acknowledgements are missing.</summary>
-    /// <param name="reachable">Whether the link works.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Runs time-based loss detection and handles an expired probe timeout.</summary>
+    /// <param name="reachable">True if the peer is currently reachable.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnTimer(bool reachable, long nowUs)
     {
         if (nowUs >= loss.LossAtUs)
@@ -104,7 +115,10 @@ internal sealed class SentPackets(
             Probe(reachable, nowUs);
     }
 
-    /// <summary>The link is dead: nothing is in flight any more, and the way may be another one when it works again.</summary>
+    /// <summary>
+    /// Declares all packets in flight lost after the peer has become unreachable. Also resets the congestion window and the path
+    /// MTU, because the path may change.
+    /// </summary>
     public void GiveUp(long nowUs)
     {
         path.Mtu.OnPathChanged();
@@ -113,7 +127,7 @@ internal sealed class SentPackets(
         path.Window.OnPersistentCongestion();
     }
 
-    /// <summary>Has the frames of a packet sent a second time, before anything is known of the first.</summary>
+    /// <summary>Queues the frames of a packet to be sent a second time without waiting for loss detection.</summary>
     public void Repeat(SentPacket packet)
     {
         packet.Requeued = true;
@@ -126,7 +140,8 @@ internal sealed class SentPackets(
         _lost.Clear();
         if (!associations.AreInUse && loss.ProbeCount >= MaxIdleProbes)
         {
-            // Nobody waits for an answer: the last CLOSE of a peer that is gone is not repeated for ever.
+            // The session is idle, so stop probing. Otherwise, the final CLOSE frame to a departed peer would be retransmitted
+            // forever.
             loss.GiveUp(0, _lost);
             foreach (var packet in _lost)
                 packet.Frames.Clear();

@@ -1,23 +1,27 @@
-// Session.cs - one pair of running nodes: packets, acknowledgements, retransmission, associations, liveness. Without I/O, locks
-// or clocks: the owner (PeerLink in production, a mesh in the tests) locks, passes time in and carries datagrams.
+// A session is a connection between two processes, modeled on QUIC (RFC 9000 and RFC 9002). It does no I/O, takes no locks and
+// reads no clock. The owner (PeerLink, or a simulated network in tests) provides locking, passes in monotonic time in
+// microseconds and transmits the datagrams.
 //
-// INPUTS   Receive, OnTimer, Open, Close. Time is microseconds of one monotonic clock.
-// OUTPUTS  Build fills one datagram at a time; sinks get messages; NextDeadline says when OnTimer must run.
-// PARTS    FrameReader takes datagrams apart, PacketBuilder puts them together. ReceivedPackets knows what to acknowledge,
-//          SentPackets what to send again, Liveness when a link is dead: then associations stay, new messages are dropped, and
-//          one probe goes out each probe time-out. All of them run under the owner's lock.
-// WATCH    packet numbers are never used twice; what is lost goes again in new packets. After RFC 9000 and 9002.
+// The inputs are Receive, OnTimer, Open and Close. Build produces one datagram at a time, association sinks receive the messages,
+// and NextDeadlineUs returns the time of the next OnTimer call.
+//
+// FrameReader parses packets and PacketBuilder assembles them. ReceivedPackets schedules acknowledgements, SentPackets handles
+// retransmission, and FailureDetector detects an unreachable peer. While the peer is unreachable, associations stay open, new
+// messages are dropped, and one probe is sent per probe timeout.
+//
+// Packet numbers are never reused. Lost frames are retransmitted in new packets.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Carries the messages of associations to a peer and back, in order and once each, over datagrams that may get
-/// lost.</summary>
+/// <summary>Delivers the messages of each association in order and without duplicates over unreliable datagrams.</summary>
 internal sealed class Session
 {
-    /// <summary>Payloads are filled up to this: then no datagram is shorter than the Reset that may answer it.</summary>
+    /// <summary>
+    /// The minimum payload size in bytes. Payloads are padded so that no datagram is smaller than the Reset that it may trigger.
+    /// </summary>
     public const int MinPayload = Gcm.NonceSize + Gcm.TagSize;
 
     private readonly ISessionOwner _owner;
@@ -32,14 +36,18 @@ internal sealed class Session
     private readonly FrameReader _reader;
     private readonly PacketBuilder _builder;
 
-    /// <summary>Starts a session that the handshake has agreed on.</summary>
-    /// <param name="settings">Limits and times.</param>
-    /// <param name="token">Written to every datagram; both sides derive the same one.</param>
-    /// <param name="opensEven">Which association ids are ours: exactly one side has true.</param>
-    /// <param name="peerWindowBytes">Bytes of a stream that the peer takes beyond what we know acknowledged.</param>
-    /// <param name="seal">Trailer of datagrams.</param>
-    /// <param name="owner">Gets incoming associations and changes of reachability.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Initializes a session with the parameters negotiated in the handshake.</summary>
+    /// <param name="settings">The limits and timeouts of the session.</param>
+    /// <param name="token">The session token, which both endpoints derive and write into every datagram.</param>
+    /// <param name="opensEven">
+    /// True if the local endpoint uses even association IDs. The value must be true on exactly one endpoint.
+    /// </param>
+    /// <param name="peerWindowBytes">
+    /// The peer's receive window: the number of stream bytes that it accepts beyond the acknowledged offset.
+    /// </param>
+    /// <param name="seal">The packet protection of the session.</param>
+    /// <param name="owner">The session owner, which receives incoming associations and reachability changes.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public Session(
         SessionSettings settings,
         ulong token,
@@ -68,8 +76,9 @@ internal sealed class Session
         _sent = new SentPackets(loss, _path, _associations, owner, Counters);
         _liveness = new Liveness(settings, owner, nowUs);
         _keepalive = new Keepalive(settings.KeepaliveUs, nowUs);
-        // Members probe each other about as often as this, so it waits a little longer than for them. But a second question must
-        // fit in before the peer counts as dead.
+        // Members exchange link probes at about the keep-alive interval, so a link probe postpones the keep-alive by slightly
+        // more than that interval. The delay is limited so that two keep-alives still fit before the peer is declared
+        // unreachable.
         _putOffUs = Math.Clamp(
             (settings.UnreachableAfterUs - settings.KeepaliveUs) / 2 - settings.KeepaliveUs,
             0,
@@ -81,10 +90,13 @@ internal sealed class Session
 
     public ulong Token => _envelope.Token;
 
-    /// <summary>Checks and opens the session's datagrams.</summary>
+    /// <summary>Gets the packet protection that encrypts and authenticates the datagrams of this session.</summary>
     public ISeal Seal => _envelope.Seal;
 
-    /// <summary>Ids of both sides for the header. May change: a member's address may be found out after the handshake.</summary>
+    /// <summary>
+    /// Gets or sets the origin and destination IDs for the header. The IDs can change, because a member's address may be resolved
+    /// after the handshake.
+    /// </summary>
     public (ushort Origin, ushort Destination) Ids
     {
         get => _envelope.Ids;
@@ -93,20 +105,25 @@ internal sealed class Session
 
     public long PeerWindowBytes { get; }
 
-    /// <summary>False from <see cref="SessionSettings.UnreachableAfterUs"/> without a round trip until the next one.</summary>
+    /// <summary>
+    /// Gets whether the peer is reachable. The value is false after <see cref="SessionSettings.UnreachableAfterUs"/> without a
+    /// round trip, until the next round trip.
+    /// </summary>
     public bool Reachable => _liveness.Reachable;
 
-    /// <summary>True from <see cref="SessionSettings.SuspectAfterUs"/> without a round trip until the next one, or until the peer
-    /// is unreachable: others are asked rather than it, and it still counts.</summary>
+    /// <summary>
+    /// Gets whether the peer is suspected because no round trip completed within <see cref="SessionSettings.SuspectAfterUs"/>. A
+    /// suspected peer still counts as reachable, but callers prefer other peers.
+    /// </summary>
     public bool Suspected => _liveness.Suspected;
 
-    /// <summary>When an association last opened, closed or carried a message, microseconds.</summary>
+    /// <summary>Gets the time at which an association was last opened or closed or received data, in microseconds.</summary>
     public long LastUsedUs => _associations.LastUsedUs;
 
-    /// <summary>Since when no round trip was seen, microseconds.</summary>
+    /// <summary>Gets the time of the last completed round trip, in microseconds.</summary>
     public long LastRoundTripUs => _liveness.LastRoundTripUs;
 
-    /// <summary>The peer said goodbye: the session must end.</summary>
+    /// <summary>Gets whether the peer has sent a BYE frame, in which case the owner must end the session.</summary>
     public bool PeerLeft => _reader.PeerLeft;
 
     public IReadOnlyList<Association> Associations => _associations.All;
@@ -119,38 +136,38 @@ internal sealed class Session
 
     public long CongestionBytes => _path.Window.Bytes;
 
-    /// <summary>Largest datagram that goes out now, bytes.</summary>
+    /// <summary>Gets the current maximum datagram size in bytes.</summary>
     public int DatagramSize => _path.Mtu.Size;
 
-    /// <summary>How the datagram built last is to go.</summary>
+    /// <summary>Gets the paths over which the most recently built datagram must be sent.</summary>
     public SentWay Way => _builder.Way;
 
-    /// <summary>Opens an association; the peer's answer completes <see cref="Association.Opened"/>.</summary>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Null when there are too many.</returns>
+    /// <summary>Opens an association. <see cref="Association.Opened"/> is invoked when the peer responds.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>The association, or null if the association limit or the memory budget is exhausted.</returns>
     public Association? Open(long nowUs)
     {
         var wasInUse = _associations.AreInUse;
         var association = _associations.Open(nowUs);
-        // A session that nothing used for long had no keepalives: silence until now says nothing about the link.
+        // An unused session sends no keep-alives, so the time since its last round trip does not indicate a failure.
         if (association is not null && !wasInUse)
             _liveness.StartAnew(nowUs);
         return association;
     }
 
-    /// <summary>Closes an association: what was written is flushed first. Idempotent.</summary>
-    /// <param name="association">One of this session.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Closes an association after its queued data has been sent. This method is idempotent.</summary>
+    /// <param name="association">An association of this session.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void Close(Association association, long nowUs) => _associations.Close(association, nowUs);
 
-    /// <summary>Ends the session: every association is told, once. Nothing may be called afterwards.</summary>
+    /// <summary>Ends the session and notifies each association once. The session must not be used afterwards.</summary>
     public void End() => _associations.End();
 
-    /// <summary>Takes a datagram that was opened and whose token is this session's.</summary>
-    /// <param name="number">Its packet number.</param>
-    /// <param name="payload">Its frames.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>False when the peer broke the protocol's limits: the session must end.</returns>
+    /// <summary>Processes an authenticated and decrypted packet of this session.</summary>
+    /// <param name="number">The packet number.</param>
+    /// <param name="payload">The payload that contains the frames.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>False if the peer violated the protocol limits, in which case the owner must end the session.</returns>
     public bool Receive(long number, ReadOnlySpan<byte> payload, long nowUs)
     {
         Counters.PacketsIn++;
@@ -171,20 +188,27 @@ internal sealed class Session
         return result != FrameResult.Violation;
     }
 
-    /// <summary>Whether <see cref="Build"/> would give a datagram now.</summary>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Returns true if <see cref="Build"/> would produce a datagram now.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public bool WantsToSend(long nowUs) => _builder.WantsToSend(nowUs);
 
-    /// <summary>Fills one datagram.</summary>
-    /// <param name="datagram">Room for <see cref="SessionSettings.MaxDatagramBytes"/> bytes, at least
-    /// <see cref="PathMtu.Base"/>.</param>
-    /// <param name="nowUs">The time, microseconds.</param>
-    /// <returns>Its length; 0 when there is nothing to send.</returns>
+    /// <summary>Builds the next datagram.</summary>
+    /// <param name="datagram">
+    /// The destination buffer, which must hold <see cref="SessionSettings.MaxDatagramBytes"/> bytes and at least
+    /// <see cref="PathMtu.Base"/> bytes.
+    /// </param>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>The length of the datagram in bytes, or 0 if there is nothing to send.</returns>
     public int Build(Span<byte> datagram, long nowUs) => _builder.Build(datagram, nowUs);
 
-    /// <summary>Fills one datagram that says goodbye. It is not repeated if it is lost: then the silence tells.</summary>
-    /// <param name="datagram">Room for <see cref="MinPayload"/>, header and trailer.</param>
-    /// <returns>Its length.</returns>
+    /// <summary>
+    /// Builds a datagram with a BYE frame. The frame is not retransmitted, so the peer falls back to its timeout if the datagram
+    /// is lost.
+    /// </summary>
+    /// <param name="datagram">
+    /// The destination buffer, which must hold the header, <see cref="MinPayload"/> bytes and the trailer.
+    /// </param>
+    /// <returns>The length of the datagram in bytes.</returns>
     public int BuildBye(Span<byte> datagram)
     {
         var writer = new FrameWriter(_envelope.Payload(datagram, datagram.Length));
@@ -193,7 +217,10 @@ internal sealed class Session
         return _envelope.Close(datagram, writer.Length);
     }
 
-    /// <summary>When <see cref="OnTimer"/> must run next, microseconds; long.MaxValue for never.</summary>
+    /// <summary>
+    /// Returns the time at which <see cref="OnTimer"/> must be called next, in microseconds, or long.MaxValue if no timer is
+    /// needed.
+    /// </summary>
     public long NextDeadlineUs()
     {
         var nextUs = Math.Min(_sent.DeadlineUs, _received.DeadlineUs);
@@ -203,8 +230,8 @@ internal sealed class Session
         return Reachable ? Math.Min(nextUs, _liveness.DeadlineUs) : nextUs;
     }
 
-    /// <summary>Does what is due. The owner calls <see cref="Build"/> afterwards.</summary>
-    /// <param name="nowUs">The time, microseconds.</param>
+    /// <summary>Runs the expired timers. The owner must call <see cref="Build"/> afterwards.</summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public void OnTimer(long nowUs)
     {
         var timeouts = _sent.ProbeTimeouts;
@@ -220,32 +247,39 @@ internal sealed class Session
         _associations.AbandonSlowClosers(nowUs);
     }
 
-    /// <summary>Asks for a sign of life at once: the first packet proves to the peer that this side is no replay.</summary>
+    /// <summary>
+    /// Schedules an immediate PING, because the first authenticated packet proves to the peer that the handshake was not a
+    /// replay.
+    /// </summary>
     public void Confirm() => _keepalive.Hurry();
 
-    /// <summary>Probes between members show that the link works both ways: as long as the session answers too, it need not be
-    /// asked for signs of life.</summary>
+    /// <summary>
+    /// Postpones the keep-alive after link probes have confirmed that the link works in both directions, unless the session has
+    /// an unresolved probe timeout.
+    /// </summary>
     public void OnProbeAnswered(long nowUs)
     {
         if (_sent.ProbeTimeouts == 0 && _liveness.OnProbeAnswered(nowUs))
             _keepalive.PutOff(nowUs, _putOffUs);
     }
 
-    /// <summary>The peer's machine says that nobody listens there.</summary>
+    /// <summary>Records that the peer's host reported the UDP port as unreachable.</summary>
     public void OnRefused() => _liveness.OnRefused();
 
-    /// <summary>A packet came again.</summary>
+    /// <summary>Counts a duplicate packet.</summary>
     public void CountDuplicate() => Counters.Duplicates++;
 
-    /// <summary>Whether a packet of ours may be one that the peer answers just now: sent and not yet acknowledged.</summary>
+    /// <summary>Returns true if a packet number was sent and is higher than the largest acknowledged number.</summary>
     public bool IsUnanswered(long number) => number > _sent.LargestAcked && number < _envelope.NextNumber;
 
-    /// <summary>The owner was stopped for a while, so silence in that time means nothing.</summary>
-    /// <param name="us">For how long, microseconds.</param>
+    /// <summary>Extends the failure detection timeouts after a local process pause.</summary>
+    /// <param name="us">The duration of the pause in microseconds.</param>
     public void Excuse(long us) => _liveness.Excuse(us);
 
-    /// <summary>Datagrams to the peer take another route from now on: small ones, until one round trip shows what it carries.
-    /// The owner calls <see cref="Build"/> afterwards.</summary>
+    /// <summary>
+    /// Resets the datagram size to the base size after a route change, until a probe confirms the new path MTU. The owner must
+    /// call <see cref="Build"/> afterwards.
+    /// </summary>
     public void OnPathChanged() => _path.Mtu.OnPathChanged();
 
     private void OnDeath(long nowUs)

@@ -1,13 +1,17 @@
-// SessionSettings.cs - what a session is told, what it tells, what it counts.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <summary>Limits in bytes, times in microseconds. See udp-transport.conf for reasons.</summary>
+/// <summary>
+/// The limits of a session in bytes and its timeouts in microseconds. The file udp-transport.conf explains the values.
+/// </summary>
 internal sealed record SessionSettings
 {
-    /// <summary>Largest datagram that path MTU discovery tries; up to <see cref="PathMtu.Base"/> it never tries.</summary>
+    /// <summary>
+    /// Gets the largest datagram size that path MTU discovery probes. A value of <see cref="PathMtu.Base"/> or less disables the
+    /// discovery.
+    /// </summary>
     public required int MaxDatagramBytes { get; init; }
     public required long InitialWindowBytes { get; init; }
     public required long SendWindowBytes { get; init; }
@@ -24,41 +28,47 @@ internal sealed record SessionSettings
     public required long UnreachableAfterUs { get; init; }
     public required long LingerUs { get; init; }
 
-    /// <summary>Pings also without associations.</summary>
+    /// <summary>Gets whether the session sends keep-alives even if it has no associations.</summary>
     public required bool Kept { get; init; }
 
-    /// <summary>Pays for what the session holds; null where that is not counted.</summary>
+    /// <summary>Gets the account that is charged for the session's memory, or null if the memory is not accounted for.</summary>
     public IByteAccount? Account { get; init; }
 }
 
-/// <summary>What a session reports. Called under the session's lock.</summary>
+/// <summary>Receives the events of a session. All methods are called under the link lock.</summary>
 internal interface ISessionOwner
 {
-    /// <summary>The peer opened an association.</summary>
-    /// <returns>Its sink; null to refuse.</returns>
+    /// <summary>Called when the peer opens an association.</summary>
+    /// <returns>The sink for the association's messages, or null to reject the association.</returns>
     IAssociationSink? OnAccepted(Association association);
 
     void OnReachability(bool reachable, TimeSpan silentFor);
 
-    /// <summary><see cref="Session.Suspected"/> changed, and the peer is not unreachable.</summary>
+    /// <summary>Called when <see cref="Session.Suspected"/> changes while the peer is reachable.</summary>
     void OnSuspicion(bool suspected);
 
-    /// <summary>A probe was in vain: the peer is slow, or its port is closed.</summary>
+    /// <summary>Called on a probe timeout, which indicates that the peer is slow or its port is closed.</summary>
     void OnNoAnswer();
 
-    /// <summary>Large datagrams vanished while small ones came through; small ones are sent until a search has ended.</summary>
+    /// <summary>
+    /// Called when a path MTU black hole is detected. The session uses small datagrams until path MTU discovery confirms a larger
+    /// size.
+    /// </summary>
     void OnBlackHole();
 
-    /// <summary>False when other signs of life than round trips came from the peer: it is slow, or its link is full.</summary>
-    /// <param name="sinceUs">Since when, microseconds.</param>
+    /// <summary>
+    /// Returns false if other datagrams have recently arrived from the peer, which shows that the peer is only slow or the link
+    /// is congested.
+    /// </summary>
+    /// <param name="sinceUs">The start of the period to check, in microseconds.</param>
     bool MaySuspect(long sinceUs);
 
-    /// <summary>False when datagrams wait in the socket: they may hold the sign of life that is missing.</summary>
-    /// <param name="silentUs">Time without a round trip, microseconds.</param>
+    /// <summary>Returns false if the socket has unread datagrams, which may contain the missing acknowledgement.</summary>
+    /// <param name="silentUs">The time since the last round trip, in microseconds.</param>
     bool MayDeclareUnreachable(long silentUs);
 }
 
-/// <summary>Counters of one session, written under its lock.</summary>
+/// <summary>The counters of one session, which are updated under the link lock.</summary>
 internal sealed class SessionCounters
 {
     public long PacketsIn { get; set; }
@@ -74,7 +84,7 @@ internal sealed class SessionCounters
     public long Dropped { get; set; }
     public long MessagesIn { get; set; }
 
-    /// <summary>Adds another one's counts.</summary>
+    /// <summary>Adds the counters of another session to these counters.</summary>
     public void Add(SessionCounters other)
     {
         PacketsIn += other.PacketsIn;

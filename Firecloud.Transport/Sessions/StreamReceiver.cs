@@ -1,9 +1,10 @@
-// StreamReceiver.cs - the other direction: pieces of a stream in any order and number, whole messages out, each exactly once.
-// Bytes in order go straight to the message they belong to; bytes out of order wait in a ring no larger than the window.
+// Reassembles the receiving side of a stream. Segments may arrive out of order or duplicated, and each complete message is
+// delivered exactly once. In-order bytes are copied directly into their message. Out-of-order bytes wait in a ring buffer that is
+// bounded by the receive window.
 //
-// LIMITS   a piece beyond the window or a message above the limit is a violation: the caller ends the session. The memory for
-//          a message is only taken once its length was checked; of a client's message, as its bytes come: an announcement costs
-//          it nothing.
+// A segment beyond the window or a message above the size limit is a protocol violation, for which the caller ends the session.
+// Memory for a message is allocated only after its length is validated. For a client's large message, memory grows as the data
+// arrives, so that a length prefix alone cannot force a large allocation.
 using System.Buffers;
 using System.Runtime.InteropServices;
 using Firecloud.Transport.Datagrams;
@@ -11,36 +12,42 @@ using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <param name="windowBytes">Bytes that may arrive ahead of a missing piece.</param>
-/// <param name="maxMessageBytes">Bytes of the longest message.</param>
-/// <param name="slab">Memory for messages.</param>
-/// <param name="account">Pays for large messages and for pieces out of order; null where that is not counted.</param>
+/// <param name="windowBytes">The receive window: the number of bytes that may arrive ahead of the first missing byte.</param>
+/// <param name="maxMessageBytes">The maximum size of a message in bytes.</param>
+/// <param name="slab">The allocator for message buffers.</param>
+/// <param name="account">
+/// The account that is charged for large messages and out-of-order data, or null if the memory is not accounted for.
+/// </param>
 internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, ReceiveSlab slab, IByteAccount? account = null)
 {
     private const int FirstRing = 16 * 1024;
 
-    /// <summary>Pieces with gaps between them. A sender with 1 MiB on its way in small datagrams, of which every other one is
-    /// lost, makes some 3,000; single bytes with gaps would take more memory than they bring, and more time each.</summary>
+    /// <summary>
+    /// The maximum number of separate out-of-order ranges. A sender with 1 MiB in flight in small datagrams and 50 % loss creates
+    /// about 3,000 ranges. The limit prevents a peer from wasting memory and CPU time with many tiny ranges.
+    /// </summary>
     public const int MaxGaps = 8_192;
 
-    private readonly RangeSet _held = new(); // out of order, kept in _ring at offset modulo its size
+    // The out-of-order ranges, whose bytes are stored in _ring at the stream offset modulo the ring size.
+    private readonly RangeSet _held = new();
     private readonly byte[] _prefix = new byte[8];
     private byte[]? _ring;
     private int _ringSize;
     private int _prefixLength;
     private Memory<byte> _message;
-    private int _length; // of the whole message; _message may be shorter until its bytes come
-    private int _filled = -1; // bytes of _message that are there; -1 while its length is read
+    private int _length; // The total length of the current message. The buffer may be shorter until the data arrives.
+    // The number of bytes received for the current message, or -1 while its length prefix is being read.
+    private int _filled = -1;
     private long _paidBytes;
 
-    /// <summary>Everything below has been taken in.</summary>
+    /// <summary>Gets the next expected stream offset. All earlier bytes have been processed.</summary>
     public long Next { get; private set; }
 
-    /// <summary>Takes a piece.</summary>
-    /// <param name="offset">Where it begins in the stream.</param>
-    /// <param name="data">Its bytes.</param>
-    /// <param name="completed">Messages that it completed are added, in order.</param>
-    /// <returns>False on a violation of the limits.</returns>
+    /// <summary>Processes a segment of the stream.</summary>
+    /// <param name="offset">The stream offset of the segment's first byte.</param>
+    /// <param name="data">The bytes of the segment.</param>
+    /// <param name="completed">The list that receives the completed messages in order.</param>
+    /// <returns>False if the segment violates the receive window, the message size limit or the memory budget.</returns>
     public bool TryReceive(long offset, ReadOnlySpan<byte> data, List<ReadOnlyMemory<byte>> completed)
     {
         var end = offset + data.Length;
@@ -65,7 +72,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         return true;
     }
 
-    /// <summary>Gives everything back; nothing may be received afterwards.</summary>
+    /// <summary>Releases all buffers and reserved memory. The receiver must not be used afterwards.</summary>
     public void Release()
     {
         ReleaseRing();
@@ -144,7 +151,8 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
             if (_filled < 0 && !TryReadLength(ref data))
                 return false;
             if (_filled < 0)
-                continue; // the length is not complete; an empty message goes on and completes without data
+                // The length prefix is incomplete. Once it is complete, the code below also handles an empty message.
+                continue;
             var count = Math.Min(data.Length, _length - _filled);
             if (_filled + count > _message.Length && !TryGrow(_filled + count))
                 return false;
@@ -160,7 +168,7 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
         return true;
     }
 
-    // By doubling, so that each byte is copied once on average.
+    // The buffer doubles in size, so that each byte is copied once on average.
     private bool TryGrow(int needed)
     {
         var size = Math.Min(_length, Math.Max(needed, Math.Max(2 * _message.Length, ReceiveSlab.Size)));
@@ -199,23 +207,28 @@ internal sealed class StreamReceiver(int windowBytes, int maxMessageBytes, Recei
 }
 
 /// <summary>
-/// Memory for received messages. Small ones are slices of large arrays that the garbage collector frees. Batches get arrays of
-/// the pool, which their receiver may give back (<see cref="Frame.Release"/>). One per session, used under its lock.
+/// Allocates the buffers for received messages. Small messages are slices of a shared array that the garbage collector frees.
+/// Medium messages use pooled arrays, which the recipient may return with <see cref="Frame.Release"/>. Each session has one
+/// instance, which the link lock protects.
 /// </summary>
 internal sealed class ReceiveSlab
 {
-    /// <summary>Bytes per array; below 85,000 it stays out of the large-object heap.</summary>
+    /// <summary>The size of each shared array in bytes. The value is below 85,000 to avoid the large object heap.</summary>
     public const int Size = 64 * 1024;
 
-    private const int MostShared = 256; // bytes of a message that lies in the array of others
+    // The maximum size, in bytes, of a message that shares an array with other messages.
+    private const int MostShared = 256;
 
     private Memory<byte> _rest;
 
-    /// <summary>The array of a whole message where it is the pool's, else null. Who is done with it may give it back.</summary>
+    /// <summary>
+    /// Returns the pooled array that backs a complete message, or null if the message is not pooled. The last user may return the
+    /// array to the pool.
+    /// </summary>
     public static byte[]? PooledArrayOf(ReadOnlyMemory<byte> message) =>
         IsPooled(message.Length) && MemoryMarshal.TryGetArray(message, out var whole) ? whole.Array : null;
 
-    /// <summary>Whether a message of a length is counted for the client that sends it.</summary>
+    /// <summary>Returns true if a message of the given length is charged to the memory budget of the sending client.</summary>
     public static bool IsLarge(int length) => length > Size / 4;
 
     public Memory<byte> Take(int length)

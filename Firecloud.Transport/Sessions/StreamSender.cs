@@ -1,9 +1,11 @@
-// StreamSender.cs - one direction of an association: whole messages in, stream bytes out. Each message is a varint length and
-// its bytes; a packet takes any piece of that stream, so fragments, coalescing and retransmission need no code of their own.
+// The sending side of an association, which converts messages into a byte stream. Each message is encoded as a varint length
+// followed by its bytes. A packet can carry any segment of the stream, so fragmentation, coalescing and retransmission need no
+// special handling.
 //
-// INPUTS   TryWrite from any thread. Everything else under the session's lock.
-// LIMITS   bytes accepted and not yet acknowledged stay below the cap; bytes on their way stay within the peer's window.
-// WATCH    a message is never cut: only messages of which no byte was sent yet may be dropped (DropWaiting).
+// TryWrite is thread-safe. The lock of the owning link protects all other methods.
+//
+// The queued and unacknowledged bytes are limited by the queue capacity, and the bytes in flight are limited by the peer's
+// receive window. A message is never truncated, because DropUnsent only drops messages of which no byte has been sent.
 using System.Buffers;
 using System.Collections.Concurrent;
 using System.Runtime.InteropServices;
@@ -12,9 +14,9 @@ using Firecloud.Transport.Links;
 
 namespace Firecloud.Transport.Sessions;
 
-/// <param name="capBytes">Bytes accepted and not yet acknowledged, at most.</param>
-/// <param name="windowBytes">Bytes on their way, at most.</param>
-/// <param name="account">Pays for what is queued; null where that is not counted.</param>
+/// <param name="capBytes">The maximum number of bytes that may be queued or unacknowledged.</param>
+/// <param name="windowBytes">The maximum number of bytes in flight.</param>
+/// <param name="account">The account that is charged for queued messages, or null if the memory is not accounted for.</param>
 internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount? account = null)
 {
     private readonly record struct Message(long Start, ReadOnlyMemory<byte> Body, bool IsPooled)
@@ -23,42 +25,48 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
         public long End => Start + PrefixLength + Body.Length;
     }
 
-    /// <summary>Bytes that a queued message costs besides its body: so that the cap also bounds floods of empty ones.</summary>
+    /// <summary>
+    /// The number of bytes charged per queued message in addition to its body, so that the capacity also bounds the number of
+    /// empty messages.
+    /// </summary>
     private const int MessageOverhead = 64;
 
     private readonly ConcurrentQueue<(ReadOnlyMemory<byte> Body, bool IsPooled)> _waiting = new();
-    private readonly List<Message> _messages = []; // begun or pulled, and not fully acknowledged; the first _head are gone
-    private readonly RangeSet _acked = new(); // above _ackedTo
+    // The messages that have a stream offset and are not fully acknowledged. The entries before index _head are no longer in use.
+    private readonly List<Message> _messages = [];
+    private readonly RangeSet _acked = new(); // The acknowledged ranges above the contiguously acknowledged offset.
     private readonly RangeSet _lost = new();
     private int _head;
     private long _queuedBytes;
-    private long _next; // first byte never sent
-    private long _end; // end of the last pulled message
-    private long _ackedTo; // everything below is acknowledged
+    private long _next; // The offset of the first byte that has never been sent.
+    private long _end; // The end offset of the last message appended to the stream.
+    private long _ackedTo; // All bytes below this offset are acknowledged.
     private volatile bool _closed;
     private volatile bool _abandoned;
 
-    /// <summary>Bytes accepted and not yet acknowledged. Readable from any thread.</summary>
+    /// <summary>Gets the number of bytes that are queued or unacknowledged. This property is thread-safe.</summary>
     public long QueuedBytes => Interlocked.Read(ref _queuedBytes);
 
-    /// <summary>Less than half of what it accepts waits in it. Readable from any thread.</summary>
+    /// <summary>Gets whether less than half of the queue capacity is in use. This property is thread-safe.</summary>
     public bool HasRoom => QueuedBytes < capBytes / 2;
 
     public bool IsClosed => _closed;
 
-    /// <summary>Whether every byte of a closed stream arrived.</summary>
+    /// <summary>Gets whether the peer has acknowledged all queued bytes.</summary>
     public bool IsFlushed => _ackedTo == _end && _waiting.IsEmpty;
 
-    /// <summary>Where the stream ends; final once it is closed.</summary>
+    /// <summary>Gets the end offset of the stream, which is final once the stream is closed.</summary>
     public long End => _end;
 
-    /// <summary>Whether <see cref="Take"/> would give something.</summary>
+    /// <summary>Gets whether <see cref="Take"/> would return any data.</summary>
     public bool HasData => _lost.Count > 0 || ((_next < _end || !_waiting.IsEmpty) && _next < _ackedTo + windowBytes);
 
-    /// <summary>Accepts a message. Any thread; never blocks.</summary>
-    /// <param name="message">Not to be changed afterwards.</param>
-    /// <param name="isPooled">It is in an array of the shared pool, and nobody else's: once acknowledged that is given back.</param>
-    /// <returns>False when the stream is closed or the cap is reached.</returns>
+    /// <summary>Queues a message. This method is thread-safe and does not block.</summary>
+    /// <param name="message">The message, which must not be modified afterwards.</param>
+    /// <param name="isPooled">
+    /// True if the message exclusively owns an array from the shared pool, which is returned after the message is acknowledged.
+    /// </param>
+    /// <returns>False if the stream is closed, or the queue capacity or the memory budget is exhausted.</returns>
     public bool TryWrite(ReadOnlyMemory<byte> message, bool isPooled = false)
     {
         if (_closed)
@@ -70,14 +78,14 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
         }
         _waiting.Enqueue((message, isPooled));
         if (_abandoned)
-            DropAll(); // it was, between the check and now
+            DropAll(); // The stream was abandoned concurrently, after the check above.
         return true;
     }
 
-    /// <summary>Copies the next piece: lost bytes first, then new ones.</summary>
-    /// <param name="to">Room for the piece; it is filled as far as there is data.</param>
-    /// <param name="offset">Where in the stream the piece begins.</param>
-    /// <returns>Bytes copied; 0 when there is nothing to send.</returns>
+    /// <summary>Copies the next segment to send. Lost data has priority over new data.</summary>
+    /// <param name="to">The destination buffer, which is filled with as much data as is available.</param>
+    /// <param name="offset">The stream offset of the segment's first byte.</param>
+    /// <returns>The number of bytes copied, or 0 if there is nothing to send.</returns>
     public int Take(Span<byte> to, out long offset)
     {
         offset = _next;
@@ -102,14 +110,14 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
         return count;
     }
 
-    /// <summary>No further messages; those that wait are part of the stream.</summary>
+    /// <summary>Closes the stream for writing. Messages that are already queued are still sent.</summary>
     public void Close()
     {
         _closed = true;
         while (Pull()) { }
     }
 
-    /// <summary>Forgets everything: the association ended without a flush.</summary>
+    /// <summary>Discards all queued and unacknowledged data, because the association was aborted.</summary>
     public void Abandon()
     {
         (_closed, _abandoned) = (true, true);
@@ -120,9 +128,11 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
         DropAll();
     }
 
-    /// <summary>Drops the messages of which no byte was sent: the link is dead and they would be stale. The first one of the
-    /// stream stays, because it is the handshake of the layer above.</summary>
-    /// <returns>Messages dropped.</returns>
+    /// <summary>
+    /// Drops the messages of which no byte has been sent, because they would be stale when the peer becomes reachable again. The
+    /// first message of the stream is kept because it is Akka's handshake.
+    /// </summary>
+    /// <returns>The number of dropped messages.</returns>
     public int DropWaiting()
     {
         if (_closed)
@@ -148,7 +158,7 @@ internal sealed class StreamSender(long capBytes, long windowBytes, IByteAccount
     public void OnAcked(long offset, int length)
     {
         if (_head == _messages.Count)
-            return; // abandoned, or a late acknowledgement
+            return; // The stream was abandoned, or the acknowledgement is for data that is already released.
         var end = offset + length;
         _lost.Remove(offset, end);
         if (offset > _ackedTo)

@@ -1,29 +1,29 @@
-// Batches.cs - datagrams that leave, or came, in one system call.
+// Batches of datagrams that are sent or received with a single system call.
 using System.Net;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <summary>Datagrams that leave together. One per thread; whoever fills it sends it before doing anything that waits.</summary>
+/// <summary>A per-thread batch of outgoing datagrams. The owning thread must flush the batch before it blocks.</summary>
 internal sealed class SendBatch
 {
-    /// <summary>Most datagrams per call.</summary>
+    /// <summary>The maximum number of datagrams per system call.</summary>
     public const int Most = 64;
 
-    // Room for the largest datagram several times, and for sixteen of those to this machine itself.
+    // The buffer holds several datagrams of the maximum size, or sixteen loopback datagrams.
     private const int Bytes = 256 * 1024;
 
     private readonly DatagramTable _table = new(Most, Bytes);
     private int _used;
 
-    /// <summary>Whose datagrams it takes; null while nobody fills it.</summary>
+    /// <summary>Gets or sets the sender that is currently filling the batch, or null if the batch is not in use.</summary>
     public DatagramSender? Owner { get; set; }
 
     public int Count { get; private set; }
 
     public DatagramTable Table => _table;
 
-    /// <summary>Copies a datagram into it.</summary>
-    /// <returns>False when there is no room: send first.</returns>
+    /// <summary>Copies a datagram into the batch.</summary>
+    /// <returns>False if the batch is full and must be sent first.</returns>
     public bool TryAdd(ReadOnlySpan<byte> datagram, SocketAddress to)
     {
         if (Count == Most || datagram.Length > Bytes - _used)
@@ -38,15 +38,15 @@ internal sealed class SendBatch
     public void Clear() => (Count, _used) = (0, 0);
 }
 
-/// <summary>Datagrams that came together.</summary>
+/// <summary>A batch of datagrams that are received with one system call.</summary>
 internal sealed class ReceiveBatch
 {
-    /// <summary>Room for any datagram.</summary>
+    /// <summary>The buffer size per datagram in bytes, which fits any UDP datagram.</summary>
     private const int Room = 65_536;
 
     private readonly DatagramTable _table;
 
-    /// <param name="most">Datagrams per call, 1 to <see cref="SendBatch.Most"/>.</param>
+    /// <param name="most">The maximum number of datagrams per system call, from 1 to <see cref="SendBatch.Most"/>.</param>
     public ReceiveBatch(int most)
     {
         Most = most;
@@ -59,10 +59,10 @@ internal sealed class ReceiveBatch
 
     public DatagramTable Table => _table;
 
-    /// <summary>One of those that the last call brought.</summary>
-    /// <param name="index">Which one.</param>
-    /// <param name="from">Filled with the source.</param>
-    /// <returns>Its bytes, good until the next call.</returns>
+    /// <summary>Returns a datagram from the most recent receive call.</summary>
+    /// <param name="index">The index of the datagram in the batch.</param>
+    /// <param name="from">The buffer that receives the source address.</param>
+    /// <returns>The bytes of the datagram, which remain valid until the next receive call.</returns>
     public Span<byte> Take(int index, SocketAddress from)
     {
         _table.From(index, from);

@@ -1,18 +1,22 @@
-// ClosedPort.cs - whether a machine says that nobody listens on a UDP port any more: the process was killed, the machine runs.
-// The kernel hands that answer (ICMP "port unreachable"; RFC 1122, 4.1.3.3) to a connected socket only, so this is one of its own,
-// used once. Nobody can easily answer so for others: the answer must name the port that was drawn for the question.
+// A closed UDP port indicates that the peer's process has terminated while its host is still running. The kernel reports the ICMP
+// "port unreachable" error only to connected sockets (RFC 1122, section 4.1.3.3), so each check uses its own temporary socket.
+// The error is hard to spoof because it must contain the random source port of that socket.
 using System.Net;
 using System.Net.Sockets;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <summary>Asks for closed ports.</summary>
+/// <summary>Detects whether a remote UDP port is closed.</summary>
 internal static class ClosedPort
 {
     private static readonly TimeSpan Patience = TimeSpan.FromMilliseconds(20);
 
-    /// <summary>Sends an empty datagram, which transports pass over, and waits for a refusal.</summary>
-    /// <returns>Whether one came. Silence means nothing: most peers are alive, and firewalls swallow such answers.</returns>
+    /// <summary>
+    /// Sends an empty datagram, which a running transport ignores, and waits for an ICMP "port unreachable" error.
+    /// </summary>
+    /// <returns>
+    /// True if the port is reported as unreachable. False is inconclusive, because firewalls often drop ICMP errors.
+    /// </returns>
     public static async Task<bool> IsRefusedAsync(SocketAddress peer)
     {
         try

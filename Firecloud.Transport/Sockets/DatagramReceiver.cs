@@ -1,7 +1,6 @@
-// DatagramReceiver.cs - the way in. Whatever comes is counted and handed to its link; what is no good is dropped.
-//
-// THREAD   one of its own, because a busy thread pool must not make peers look dead. It reads datagrams and hands them on, lets
-//          the actors of its lane handle what came for them, and sends what all of that brought about.
+// The receive loop runs on a dedicated thread, so that a busy thread pool cannot make peers appear unreachable. Each iteration
+// reads datagrams, dispatches them to their links, runs the inline actors that received messages, and sends the resulting output.
+// Invalid datagrams are counted and dropped.
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Transport.Datagrams;
@@ -12,10 +11,12 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <summary>Reads datagrams and finds out what they belong to.</summary>
-/// <param name="node">Whose they are.</param>
-/// <param name="socket">Where they come.</param>
-/// <param name="faults">For tests.</param>
+/// <summary>
+/// Reads datagrams from the socket and dispatches them to sessions, the handshake listener or the text handler.
+/// </summary>
+/// <param name="node">The local node.</param>
+/// <param name="socket">The socket to read from.</param>
+/// <param name="faults">The fault injector that tests use.</param>
 internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFaults faults)
 {
     private readonly Doorkeeper _door = new(node);
@@ -28,13 +29,13 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
 
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Datagrams of sessions that this node doesn't know.</summary>
+    /// <summary>Gets the number of received datagrams that belong to an unknown session.</summary>
     public long UnknownSessions => _door.UnknownSessions;
 
-    /// <summary>Whether datagrams wait to be read, or were read and wait to be taken. Any thread.</summary>
+    /// <summary>Gets whether any datagrams are unread or are still being processed. This property is thread-safe.</summary>
     public bool HasWaiting => _isTaking || socket.HasWaiting;
 
-    /// <summary>Begins to read, until the socket is closed.</summary>
+    /// <summary>Starts the receive thread, which runs until the socket is closed.</summary>
     public void Start() => new Thread(Loop) { IsBackground = true, Name = "firecloud-udp-receive" }.Start();
 
     private void Loop()
@@ -77,13 +78,14 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
             for (var i = 0; i < count && !socket.IsClosed; i++)
                 Take(batch.Take(i, from), from);
             _isTaking = false;
-            node.Network.Sender.EndPass(begun: false); // what this node only passes on does not wait for its actors
+            // Flush relayed datagrams now, so that they do not wait for the local actors.
+            node.Network.Sender.EndPass(begun: false);
             _lane.Run();
             node.Network.Sender.EndPass(pass);
         }
     }
 
-    // An error of the network layer: rare, but if it lasts it must not take a whole core.
+    // Sleep briefly after a socket error, so that a persistent error does not consume a whole CPU core.
     private void PauseAfterError()
     {
         if (!socket.IsClosed)
@@ -104,12 +106,12 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
 
     private void OnDatagram(Span<byte> datagram, SocketAddress from)
     {
-        _datagrams++; // only this thread writes it
+        _datagrams++; // No atomic increment is needed because only the receive thread writes this counter.
         _bytes += datagram.Length;
         if (faults.Any && faults.DropsIncoming(PeerKey.Of(from)))
             return;
         if (datagram.IsEmpty)
-            return; // somebody asks whether the port is open
+            return; // An empty datagram is a peer's check for a closed port and needs no response.
         if (TextDatagrams.IsText(datagram))
         {
             node.Texts.Take(datagram, from);
@@ -135,7 +137,7 @@ internal sealed class DatagramReceiver(UdpNode node, UdpSocket socket, LinkFault
         {
             var error = link.OnData(header, datagram, MonotonicClock.NowUs, PeerKey.Of(from), via, out var wants);
             if (wants)
-                link.SendWaiting(); // at the end of the pass
+                link.SendWaiting(); // The send is deferred to the end of this receive loop iteration.
             if (error != DatagramError.None)
                 node.Refusals.Count(error, from, MonotonicClock.NowUs);
         }

@@ -1,19 +1,18 @@
-// DatagramSender.cs - the way out. What one thread sends in one pass, about what came in or is due, leaves together when the pass
-// ends, in as few system calls as the platform allows; nothing waits for a later pass. A thread outside of a pass sends each
-// datagram at once.
+// The datagrams that a thread sends between BeginBatch and EndBatch are transmitted with as few system calls as the platform
+// allows. No datagram is held beyond the end of its batch. Outside a batch, each datagram is sent immediately.
 //
-// THREADS  any, without a lock: each fills a batch of its own.
+// This class is thread-safe without locks, because each thread has its own batch.
 using System.Net;
 using Firecloud.Transport.Links;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <summary>Sends datagrams, alone or many at once, through injected faults if there are any.</summary>
-/// <param name="socket">Where they leave.</param>
-/// <param name="faults">For tests.</param>
-/// <param name="alarm">Is set for datagrams that a fault holds back.</param>
-/// <param name="datagramsPerCall">At most; 1 for each by itself.</param>
+/// <summary>Sends datagrams individually or in batches, and applies any injected faults.</summary>
+/// <param name="socket">The socket to send from.</param>
+/// <param name="faults">The fault injector that tests use.</param>
+/// <param name="alarm">The alarm that wakes the timer thread when a delayed datagram is due.</param>
+/// <param name="datagramsPerCall">The maximum number of datagrams per system call. A value of 1 disables batching.</param>
 internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm alarm, int datagramsPerCall)
 {
     [ThreadStatic]
@@ -25,20 +24,20 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
     private long _datagrams;
     private long _bytes;
 
-    /// <summary>A buffer for one datagram, per thread; used between building and sending it.</summary>
+    /// <summary>Gets the calling thread's scratch buffer, which holds one datagram between building and sending.</summary>
     public static byte[] ThreadBuffer => _threadBuffer ??= GC.AllocateUninitializedArray<byte>(65_536, pinned: true);
 
     public long Datagrams => Interlocked.Read(ref _datagrams);
 
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Whether one system call takes several datagrams.</summary>
+    /// <summary>Gets whether several datagrams can be sent with one system call.</summary>
     public bool TakesMany => datagramsPerCall > 1 && socket.TakesMany;
 
-    /// <summary>Sends a datagram.</summary>
-    /// <param name="datagram">Copied if it has to wait.</param>
-    /// <param name="to">Where it goes.</param>
-    /// <param name="key">The same as a number.</param>
+    /// <summary>Sends a datagram, or adds it to the calling thread's current batch.</summary>
+    /// <param name="datagram">The datagram, which is copied if it is batched or delayed.</param>
+    /// <param name="to">The destination address.</param>
+    /// <param name="key">The destination address, encoded as a peer key.</param>
     public void Send(ReadOnlySpan<byte> datagram, SocketAddress to, ulong key)
     {
         Interlocked.Increment(ref _datagrams);
@@ -53,8 +52,10 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
         alarm.Set(faults.NextDueUs);
     }
 
-    /// <summary>Begins a pass of the calling thread.</summary>
-    /// <returns>For <see cref="EndPass"/>: false within a greater pass, or where one call takes one datagram.</returns>
+    /// <summary>Starts batching the datagrams that the calling thread sends.</summary>
+    /// <returns>
+    /// The value to pass to <see cref="EndPass"/>. The result is false if a batch is already active or batching is disabled.
+    /// </returns>
     public bool BeginPass()
     {
         if (!TakesMany)
@@ -66,8 +67,8 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
         return true;
     }
 
-    /// <summary>Sends what the pass left to send so far, also within a greater one.</summary>
-    /// <param name="begun">What <see cref="BeginPass"/> returned.</param>
+    /// <summary>Sends the batched datagrams, even in a nested batch, and stops batching if this is the outermost batch.</summary>
+    /// <param name="begun">The value that <see cref="BeginPass"/> returned.</param>
     public void EndPass(bool begun)
     {
         if (_threadBatch is not { } batch || batch.Owner != this)
@@ -78,7 +79,7 @@ internal sealed class DatagramSender(UdpSocket socket, LinkFaults faults, Alarm 
             batch.Owner = null;
     }
 
-    // To the socket, now or at the end of the pass.
+    // Sends the datagram immediately, or adds it to the batch if a batch is active.
     private void Hand(ReadOnlySpan<byte> datagram, SocketAddress to)
     {
         if (_threadBatch is not { } batch || batch.Owner != this)

@@ -2,8 +2,10 @@ using Akka.Event;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <summary>What the kernel granted a socket, and what it dropped because that was too little. The timer thread's, but for the
-/// numbers.</summary>
+/// <summary>
+/// Reports the socket buffer sizes that the kernel granted and the datagrams dropped because the receive buffer was full. Only
+/// the timer thread logs warnings, but any thread may read the properties.
+/// </summary>
 internal sealed class KernelBuffers
 {
     private readonly KernelDrops _drops;
@@ -19,17 +21,20 @@ internal sealed class KernelBuffers
 
     public int SendBytes { get; }
 
-    /// <summary>Datagrams dropped since the socket was opened; -1 where the kernel does not tell.</summary>
+    /// <summary>
+    /// Gets the number of datagrams that the kernel dropped since the socket was opened, or -1 if the platform does not report
+    /// it.
+    /// </summary>
     public long Drops => _drops.Read();
 
-    /// <summary>Says now and then that datagrams were dropped.</summary>
+    /// <summary>Logs a rate-limited warning if the kernel has dropped datagrams since the last check.</summary>
     public void WarnOfDrops(long nowUs)
     {
         if (_drops.NewSince(nowUs) is not (> 0 and var dropped))
             return;
         _log.Warning(
-            "F112 The kernel dropped {0} datagrams, because the receive buffer of {1} KiB was full; they are sent again, "
-                + "which takes time. Raise net.core.rmem_max and receive-buffer, or lower send-window",
+            "F112 The kernel dropped {DroppedCount} datagrams because the receive buffer of {BufferKiB} KiB was full. Retransmitting them "
+                + "increases latency. Increase net.core.rmem_max and receive-buffer, or decrease send-window.",
             dropped,
             ReceiveBytes / 1024
         );

@@ -1,16 +1,18 @@
-// KernelDrops.cs - datagrams that the kernel dropped before this process could read them, because the socket's receive buffer was
-// full. .NET can't read SO_RXQ_OVFL, but Linux lists every UDP socket with its drops in /proc/net/udp (proc_net_udp(5)): columns
-// sl, local_address, rem_address, st, tx_queue:rx_queue, tr:tm->when, retrnsmt, uid, timeout, inode, ref, pointer, drops.
+// Reads the number of datagrams that the kernel dropped because the socket's receive buffer was full. .NET cannot read
+// SO_RXQ_OVFL, but Linux lists the drops of every UDP socket in /proc/net/udp (see proc_net_udp(5)). The columns are sl,
+// local_address, rem_address, st, tx_queue:rx_queue, tr:tm->when, retrnsmt, uid, timeout, inode, ref, pointer and drops.
 using System.Globalization;
 using System.Net;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <param name="local">The socket's own address.</param>
-/// <param name="file">For tests; the kernel's table otherwise.</param>
+/// <param name="local">The local address of the socket.</param>
+/// <param name="file">The path of the kernel's UDP socket table. Tests pass a different file.</param>
 internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp")
 {
-    /// <summary>How often the table is looked at, microseconds: it costs some 10 microseconds plus 1 per socket.</summary>
+    /// <summary>
+    /// The interval between reads of the socket table, in microseconds. A read takes about 10 microseconds plus 1 per socket.
+    /// </summary>
     public const long LookEachUs = 10_000_000;
 
     private const int LocalAddress = 1;
@@ -20,7 +22,9 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
     private long _lookAtUs;
     private long _reported;
 
-    /// <summary>Datagrams dropped since the socket was opened; -1 where the kernel does not tell.</summary>
+    /// <summary>
+    /// Returns the number of datagrams dropped since the socket was opened, or -1 if the platform does not report it.
+    /// </summary>
     public long Read()
     {
         try
@@ -33,14 +37,17 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // Not Linux, or a sandbox without /proc.
+            // The file is unavailable on other operating systems and in sandboxes without /proc.
         }
         return -1;
     }
 
-    /// <summary>How many more were dropped since this last said so: at most once per <see cref="LookEachUs"/>.</summary>
-    /// <param name="nowUs">Microseconds.</param>
-    /// <returns>0 when none were, when it is too soon, or when the kernel does not tell.</returns>
+    /// <summary>
+    /// Returns the number of datagrams dropped since the previous poll. The table is read at most once per
+    /// <see cref="LookEachUs"/>.
+    /// </summary>
+    /// <param name="nowUs">The current time in microseconds.</param>
+    /// <returns>The number of new drops, or 0 if the poll interval has not elapsed or the count is unavailable.</returns>
     public long NewSince(long nowUs)
     {
         if (nowUs < _lookAtUs)
@@ -51,8 +58,8 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
         return fresh;
     }
 
-    /// <summary>Reads one line of the table.</summary>
-    /// <returns>Null when it is not about this socket or not to be understood.</returns>
+    /// <summary>Parses the drop count from one line of the socket table.</summary>
+    /// <returns>The drop count, or null if the line is malformed or describes another socket.</returns>
     private static long? Parse(string line, string local)
     {
         var columns = line.Split(' ', StringSplitOptions.RemoveEmptyEntries | StringSplitOptions.TrimEntries);
@@ -61,7 +68,8 @@ internal sealed class KernelDrops(IPEndPoint local, string file = "/proc/net/udp
         return long.TryParse(columns[Drops], NumberStyles.None, CultureInfo.InvariantCulture, out var drops) ? drops : null;
     }
 
-    // The address as the kernel keeps it, read as a number of this machine's byte order; the port as a plain number.
+    // Formats an endpoint as /proc/net/udp does: the address as a hexadecimal number in host byte order, followed by the
+    // hexadecimal port.
     private static string Hex(IPEndPoint point) =>
         string.Create(
             CultureInfo.InvariantCulture,

@@ -1,6 +1,7 @@
-// LinuxSockets.cs - several datagrams per system call: sendmmsg(2) and recvmmsg(2). Laid out as 64-bit Linux has it; elsewhere,
-// or where a sandbox forbids the calls, UdpSocket sends and receives one by one.
-// WATCH   the kernel keeps what it is given only during a call, but writes to it: tables and buffers are pinned arrays.
+// Sends and receives several datagrams per system call with sendmmsg(2) and recvmmsg(2). The struct layouts match 64-bit Linux.
+// On other platforms, or if a sandbox forbids these calls, UdpSocket transfers one datagram per call.
+//
+// All tables and buffers are pinned arrays, because the kernel accesses them through raw pointers during a call.
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
@@ -9,20 +10,20 @@ namespace Firecloud.Transport.Sockets;
 
 internal static class LinuxSockets
 {
-    /// <summary>EINTR: nothing happened, call again.</summary>
+    /// <summary>The error code EINTR, which means that the call was interrupted and should be retried.</summary>
     public const int Interrupted = 4;
 
     private const int DontWait = 0x40; // MSG_DONTWAIT
-    private const int WaitForOne = 0x10000; // MSG_WAITFORONE: wait for the first datagram, take what else is there
+    private const int WaitForOne = 0x10000; // MSG_WAITFORONE blocks only until the first datagram arrives.
 
-    /// <summary>Whether both calls work here on a socket.</summary>
+    /// <summary>Returns true if sendmmsg and recvmmsg are both available for a socket.</summary>
     public static bool Work(SafeSocketHandle socket)
     {
         if (!OperatingSystem.IsLinux() || !Environment.Is64BitProcess || !BitConverter.IsLittleEndian)
             return false;
         try
         {
-            // No datagram at all is allowed, and done.
+            // A call with zero datagrams succeeds without side effects if the system call is available.
             return SendMany(socket, 0, 0, DontWait) == 0 && ReceiveMany(socket, 0, 0, DontWait, 0) == 0;
         }
         catch (Exception e) when (e is DllNotFoundException or EntryPointNotFoundException)
@@ -31,23 +32,23 @@ internal static class LinuxSockets
         }
     }
 
-    /// <summary>Sends datagrams in order up to the first one that fails.</summary>
-    /// <param name="socket">A UDP socket; waits for room in its buffer.</param>
-    /// <param name="table">What to send.</param>
-    /// <param name="first">Where to begin.</param>
-    /// <param name="count">How many, at least 1.</param>
-    /// <returns>How many were sent; -1 when the first one failed.</returns>
+    /// <summary>Sends datagrams in order and stops at the first failure.</summary>
+    /// <param name="socket">The UDP socket. The call blocks while its send buffer is full.</param>
+    /// <param name="table">The table that describes the datagrams.</param>
+    /// <param name="first">The index of the first datagram to send.</param>
+    /// <param name="count">The number of datagrams to send, which must be at least 1.</param>
+    /// <returns>The number of datagrams sent, or -1 if the first datagram failed.</returns>
     /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
     public static int Send(SafeSocketHandle socket, DatagramTable table, int first, int count) =>
         SendMany(socket, table.At(first), (uint)count, 0);
 
-    /// <summary>Waits for a datagram and takes what else is there.</summary>
-    /// <returns>How many came; -1 for an error.</returns>
+    /// <summary>Blocks until a datagram arrives, and also reads any other datagrams that are available.</summary>
+    /// <returns>The number of datagrams received, or -1 on an error.</returns>
     /// <exception cref="ObjectDisposedException">The socket is closed.</exception>
     public static int Receive(SafeSocketHandle socket, DatagramTable table, int count) =>
         ReceiveMany(socket, table.At(0), (uint)count, WaitForOne, 0);
 
-    // LibraryImport would need unsafe code, which this project does without.
+    // DllImport is used because LibraryImport requires unsafe code, which this project does not allow.
     [DllImport("libc", EntryPoint = "sendmmsg", SetLastError = true)]
     private static extern int SendMany(SafeSocketHandle socket, nint messages, uint count, int flags);
 
@@ -55,13 +56,14 @@ internal static class LinuxSockets
     private static extern int ReceiveMany(SafeSocketHandle socket, nint messages, uint count, int flags, nint timeout);
 }
 
-/// <summary>Where the kernel finds datagrams and their addresses, or puts them: an array of mmsghdr and what it points
-/// to.</summary>
+/// <summary>
+/// A pinned array of mmsghdr structures, with the address and data buffers that they reference, for sendmmsg and recvmmsg.
+/// </summary>
 internal sealed class DatagramTable
 {
-    private const int AddressSize = 16; // sockaddr_in
+    private const int AddressSize = 16; // The size of struct sockaddr_in.
 
-    // struct msghdr and the length that makes it a mmsghdr: 64 bytes.
+    // The 64-byte layout of struct mmsghdr: a struct msghdr followed by the message length.
     [StructLayout(LayoutKind.Explicit, Size = 64)]
     private struct Message
     {
@@ -81,7 +83,7 @@ internal sealed class DatagramTable
         public uint Length;
     }
 
-    // struct iovec
+    // The layout of struct iovec.
     [StructLayout(LayoutKind.Explicit, Size = 16)]
     private struct Piece
     {
@@ -97,8 +99,8 @@ internal sealed class DatagramTable
     private readonly byte[] _addresses;
     private readonly byte[] _buffer;
 
-    /// <param name="count">Datagrams, at least 1.</param>
-    /// <param name="bytes">For all of them together.</param>
+    /// <param name="count">The number of datagrams in the table, which must be at least 1.</param>
+    /// <param name="bytes">The total size of the data buffer for all datagrams, in bytes.</param>
     public DatagramTable(int count, int bytes)
     {
         _messages = GC.AllocateArray<Message>(count, pinned: true);
@@ -116,11 +118,11 @@ internal sealed class DatagramTable
 
     public int Bytes => _buffer.Length;
 
-    /// <summary>Says where a datagram is.</summary>
-    /// <param name="index">Which one.</param>
-    /// <param name="start">Its place in the buffer.</param>
-    /// <param name="length">Its bytes, or those that there is room for.</param>
-    /// <returns>Its bytes.</returns>
+    /// <summary>Assigns a region of the data buffer to a datagram.</summary>
+    /// <param name="index">The index of the datagram in the table.</param>
+    /// <param name="start">The offset of the region in the data buffer.</param>
+    /// <param name="length">The size of the datagram to send, or the capacity for a datagram to receive, in bytes.</param>
+    /// <returns>The assigned region.</returns>
     public Span<byte> Place(int index, int start, int length)
     {
         var room = _buffer.AsSpan(start, length);
@@ -129,17 +131,17 @@ internal sealed class DatagramTable
         return room;
     }
 
-    /// <summary>Says where a datagram goes.</summary>
+    /// <summary>Sets the destination address of a datagram.</summary>
     public void To(int index, SocketAddress to) => to.Buffer.Span[..AddressSize].CopyTo(_addresses.AsSpan(index * AddressSize));
 
-    /// <summary>Tells where a received datagram came from.</summary>
+    /// <summary>Copies the source address of a received datagram.</summary>
     public void From(int index, SocketAddress from)
     {
         _addresses.AsSpan(index * AddressSize, AddressSize).CopyTo(from.Buffer.Span);
         _messages[index].AddressLength = AddressSize;
     }
 
-    /// <summary>Bytes of a received datagram.</summary>
+    /// <summary>Returns the length of a received datagram in bytes.</summary>
     public int LengthOf(int index) => (int)_messages[index].Length;
 
     internal nint At(int index) => Marshal.UnsafeAddrOfPinnedArrayElement(_messages, index);

@@ -2,10 +2,14 @@ using System.Net;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <summary>Tells datagrams of this machine by their sender's address. Systems drop a datagram from 127.0.0.0/8 that comes over a
-/// network, unless Linux was told otherwise for an interface (route_localnet, which some container networks switch on): then
-/// anybody near can write such an address.</summary>
-/// <param name="interfaces">A folder for each interface; tests have their own.</param>
+/// <summary>
+/// Determines from the source address whether a datagram originated on this machine. Operating systems normally drop datagrams
+/// from 127.0.0.0/8 that arrive over a network. Some container networks enable route_localnet on Linux, which lets neighboring
+/// hosts spoof a loopback address.
+/// </summary>
+/// <param name="interfaces">
+/// The directory that contains one subdirectory of settings per network interface. Tests pass a different directory.
+/// </param>
 internal sealed class LoopbackRoute(string interfaces = "/proc/sys/net/ipv4/conf")
 {
     private const long LookAgainAfterUs = 10_000_000;
@@ -13,9 +17,11 @@ internal sealed class LoopbackRoute(string interfaces = "/proc/sys/net/ipv4/conf
     private long _lookAtUs = long.MinValue;
     private bool _isClosed;
 
-    /// <summary>True when a datagram can only have come from this machine. The receive thread's.</summary>
-    /// <param name="from">Its sender, IPv4.</param>
-    /// <param name="nowUs">Microseconds.</param>
+    /// <summary>
+    /// Returns true if a datagram can only have originated on this machine. Only the receive thread calls this method.
+    /// </summary>
+    /// <param name="from">The IPv4 source address of the datagram.</param>
+    /// <param name="nowUs">The current time in microseconds.</param>
     public bool IsOwn(SocketAddress from, long nowUs)
     {
         if (from[4] != 127)

@@ -3,7 +3,9 @@ using System.Net;
 
 namespace Firecloud.Transport.Sockets;
 
-/// <summary>IPv4 address and port as one number, by which peers are found without memory for each datagram.</summary>
+/// <summary>
+/// Encodes an IPv4 address and port as one integer, so that peers can be looked up without an allocation per datagram.
+/// </summary>
 internal static class PeerKey
 {
     public static ulong Of(SocketAddress address)

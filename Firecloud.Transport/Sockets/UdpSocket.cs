@@ -1,5 +1,5 @@
-// UdpSocket.cs - one UDP socket: large kernel buffers, no allocation per datagram, and errors of the network (ICMP answers, full
-// buffers) are never exceptions to the caller.
+// Wraps a UDP socket with large kernel buffers and no allocations per datagram. Network errors, such as ICMP errors or full
+// buffers, are never thrown to the caller.
 using System.Net;
 using System.Net.Sockets;
 using System.Runtime.InteropServices;
@@ -8,13 +8,14 @@ namespace Firecloud.Transport.Sockets;
 
 internal sealed class UdpSocket : IDisposable
 {
-    private const int LevelSocket = 1; // SOL_SOCKET of Linux
-    private const int SendBufferForce = 32; // SO_SNDBUFFORCE: beyond net.core.wmem_max, needs CAP_NET_ADMIN
+    private const int LevelSocket = 1; // SOL_SOCKET on Linux.
+    private const int SendBufferForce = 32; // SO_SNDBUFFORCE can exceed net.core.wmem_max and requires CAP_NET_ADMIN.
     private const int ReceiveBufferForce = 33; // SO_RCVBUFFORCE
 
     private const int LevelIp = 0; // IPPROTO_IP
     private const int MtuDiscover = 10; // IP_MTU_DISCOVER
-    private const int ProbeOnly = 3; // IP_PMTUDISC_PROBE: set "don't fragment", believe no ICMP, remember nothing
+    // IP_PMTUDISC_PROBE sets the Don't Fragment bit and ignores the kernel's path MTU estimate.
+    private const int ProbeOnly = 3;
 
     private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
     private volatile bool _closed;
@@ -22,11 +23,11 @@ internal sealed class UdpSocket : IDisposable
     private long _sendCalls;
     private long _receiveCalls;
 
-    /// <summary>Binds.</summary>
-    /// <param name="local">Port 0 lets the system pick one.</param>
-    /// <param name="receiveBufferBytes">Wanted kernel buffer, bytes.</param>
-    /// <param name="sendBufferBytes">Wanted kernel buffer, bytes.</param>
-    /// <exception cref="SocketException">The port is in use, or the address is not this machine's.</exception>
+    /// <summary>Creates the socket and binds it to a local endpoint.</summary>
+    /// <param name="local">The local endpoint. Port 0 lets the operating system choose a port.</param>
+    /// <param name="receiveBufferBytes">The requested size of the kernel receive buffer in bytes.</param>
+    /// <param name="sendBufferBytes">The requested size of the kernel send buffer in bytes.</param>
+    /// <exception cref="SocketException">The port is in use, or the address does not belong to this machine.</exception>
     public UdpSocket(IPEndPoint local, int receiveBufferBytes, int sendBufferBytes)
     {
         try
@@ -48,39 +49,41 @@ internal sealed class UdpSocket : IDisposable
 
     public IPEndPoint Local => (IPEndPoint)_socket.LocalEndPoint!;
 
-    /// <summary>What the kernel granted, bytes.</summary>
+    /// <summary>Gets the size of the receive buffer that the kernel granted, in bytes.</summary>
     public int ReceiveBufferBytes => _socket.ReceiveBufferSize / Doubled;
 
-    /// <summary>What the kernel granted, bytes.</summary>
+    /// <summary>Gets the size of the send buffer that the kernel granted, in bytes.</summary>
     public int SendBufferBytes => _socket.SendBufferSize / Doubled;
 
-    // Linux adds as much again for its own bookkeeping, and tells the sum (socket(7), SO_RCVBUF).
+    // Linux doubles the requested size to allow for bookkeeping overhead, and reports the doubled value (see SO_RCVBUF in
+    // socket(7)).
     private static int Doubled => OperatingSystem.IsLinux() ? 2 : 1;
 
-    /// <summary>Whether the kernel sends datagrams whole or not at all.</summary>
+    /// <summary>Gets whether IP fragmentation is disabled for this socket.</summary>
     public bool NeverFragments { get; }
 
-    /// <summary>Whether one system call takes several datagrams.</summary>
+    /// <summary>Gets whether the socket can transfer several datagrams with one system call.</summary>
     public bool TakesMany { get; }
 
     public long SendErrors => Interlocked.Read(ref _sendErrors);
 
-    /// <summary>System calls that sent something, or tried to.</summary>
+    /// <summary>Gets the number of send system calls, including failed calls.</summary>
     public long SendCalls => Interlocked.Read(ref _sendCalls);
 
-    /// <summary>System calls that brought something.</summary>
+    /// <summary>Gets the number of receive system calls that returned at least one datagram.</summary>
     public long ReceiveCalls => Interlocked.Read(ref _receiveCalls);
 
     public bool IsClosed => _closed;
 
-    /// <summary>Whether a datagram waits to be read.</summary>
+    /// <summary>Gets whether the socket has an unread datagram.</summary>
     public bool HasWaiting
     {
         get
         {
             try
             {
-                return !_closed && _socket.Poll(0, SelectMode.SelectRead); // Available is 0 for an empty one
+                // Use Poll because Socket.Available returns 0 for an empty datagram.
+                return !_closed && _socket.Poll(0, SelectMode.SelectRead);
             }
             catch (Exception e) when (e is SocketException or ObjectDisposedException)
             {
@@ -89,24 +92,24 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    /// <summary>What to do about a receive buffer that the kernel did not grant.</summary>
-    /// <param name="grantedBytes">Bytes.</param>
-    /// <param name="wantedBytes">Bytes.</param>
+    /// <summary>Formats the warning for a receive buffer that is smaller than requested.</summary>
+    /// <param name="grantedBytes">The buffer size that the kernel granted, in bytes.</param>
+    /// <param name="wantedBytes">The requested buffer size in bytes.</param>
     public static string TooSmall(int grantedBytes, int wantedBytes) =>
-        $"The kernel granted a receive buffer of {grantedBytes / 1024} KiB, {wantedBytes / 1024} KiB were asked for: "
-        + $"under load datagrams will be lost and sent again. Run sysctl -w net.core.rmem_max={wantedBytes} "
-        + "(and write it to /etc/sysctl.d), or lower receive-buffer.";
+        $"The kernel granted a receive buffer of {grantedBytes / 1024} KiB instead of the requested {wantedBytes / 1024} KiB, "
+        + $"so datagrams will be dropped and retransmitted under load. Run sysctl -w net.core.rmem_max={wantedBytes} "
+        + "(and add the setting to /etc/sysctl.d), or decrease receive-buffer.";
 
-    /// <summary>Waits for a datagram.</summary>
-    /// <param name="buffer">Room for any datagram.</param>
-    /// <param name="from">Filled with the source; used again and again.</param>
-    /// <returns>Its length; -1 after an error that concerns some earlier datagram, or once the socket is closed.</returns>
+    /// <summary>Blocks until a datagram arrives.</summary>
+    /// <param name="buffer">The destination buffer, which must fit any UDP datagram.</param>
+    /// <param name="from">A reusable buffer that receives the source address.</param>
+    /// <returns>The length of the datagram, or -1 if the socket is closed or reports an error for an earlier datagram.</returns>
     public int Receive(Span<byte> buffer, SocketAddress from)
     {
         try
         {
             var length = _socket.ReceiveFrom(buffer, SocketFlags.None, from);
-            _receiveCalls++; // only the receive thread writes it
+            _receiveCalls++; // No atomic increment is needed because only the receive thread writes this counter.
             return length;
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
@@ -115,8 +118,10 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    /// <summary>Waits for a datagram and takes what else is there.</summary>
-    /// <returns>How many; -1 after an error that concerns some earlier datagram, or once the socket is closed.</returns>
+    /// <summary>Blocks until a datagram arrives, and also reads any other datagrams that are available.</summary>
+    /// <returns>
+    /// The number of datagrams received, or -1 if the socket is closed or reports an error for an earlier datagram.
+    /// </returns>
     public int Receive(ReceiveBatch batch)
     {
         try
@@ -132,7 +137,7 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    /// <summary>Sends a datagram, or loses it: the layers above can't tell the difference and need not.</summary>
+    /// <summary>Sends a datagram. Errors are only counted, because the higher layers handle them like packet loss.</summary>
     public void Send(ReadOnlySpan<byte> datagram, SocketAddress to)
     {
         if (_closed)
@@ -148,7 +153,7 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    /// <summary>Sends datagrams, or loses some of them, and empties the batch.</summary>
+    /// <summary>Sends the datagrams of a batch and clears the batch. Datagrams that fail are counted and skipped.</summary>
     public void Send(SendBatch batch)
     {
         try
@@ -161,7 +166,7 @@ internal sealed class UdpSocket : IDisposable
                     done += sent;
                 else if (Marshal.GetLastPInvokeError() != LinuxSockets.Interrupted)
                 {
-                    // The first one can't be sent, whatever the reason; that says nothing about the others.
+                    // Skip only the datagram that failed, because the remaining datagrams may still succeed.
                     Interlocked.Increment(ref _sendErrors);
                     done++;
                 }
@@ -169,7 +174,7 @@ internal sealed class UdpSocket : IDisposable
         }
         catch (ObjectDisposedException)
         {
-            // Closed by another thread just now.
+            // Another thread closed the socket concurrently.
         }
         finally
         {
@@ -195,7 +200,7 @@ internal sealed class UdpSocket : IDisposable
         }
         catch (SocketException)
         {
-            // Not allowed to force: ask for what an ordinary process may have.
+            // The process lacks CAP_NET_ADMIN, so fall back to the unprivileged socket option.
         }
         _socket.SetSocketOption(SocketOptionLevel.Socket, option, wantedBytes);
     }
@@ -216,6 +221,6 @@ internal sealed class UdpSocket : IDisposable
         }
     }
 
-    // Windows reports an ICMP "port unreachable" as an error of the next receive; SIO_UDP_CONNRESET turns that off.
+    // Windows reports an ICMP "port unreachable" error on the next receive call. SIO_UDP_CONNRESET disables this behavior.
     private void IgnoreResets() => _socket.IOControl(-1744830452, [0, 0, 0, 0], null);
 }

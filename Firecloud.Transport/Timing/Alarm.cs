@@ -1,21 +1,22 @@
-// Alarm.cs - when the timer thread wakes. Anybody may set it, under any lock; only the timer thread waits for it.
+// Any thread may set the alarm while holding any lock. Only the timer thread waits for the alarm.
 namespace Firecloud.Transport.Timing;
 
-/// <summary>Wakes one thread at the earliest time that was asked for since it last woke.</summary>
+/// <summary>Wakes the timer thread at the earliest deadline that was set since the thread last woke.</summary>
 internal sealed class Alarm
 {
-    /// <summary>Lateness from which on the whole process counts as stopped, microseconds.</summary>
+    /// <summary>A wake-up that is later than this many microseconds is treated as a process pause.</summary>
     private const long StoppedAfterUs = 50_000;
 
     private const long LongestSleepUs = 1_000_000;
 
-    private readonly object _gate = new(); // not a Lock: those can't be waited on
+    // A plain object is used because System.Threading.Lock does not support Monitor.Wait.
+    private readonly object _gate = new();
     private long _atUs = long.MaxValue;
     private volatile bool _isOff;
 
     public bool IsOff => _isOff;
 
-    /// <summary>Makes sure that the thread wakes by a time, microseconds.</summary>
+    /// <summary>Ensures that the timer thread wakes no later than the given time in microseconds.</summary>
     public void Set(long atUs)
     {
         if (atUs >= Volatile.Read(ref _atUs))
@@ -29,7 +30,7 @@ internal sealed class Alarm
         }
     }
 
-    /// <summary>Wakes the thread for the last time.</summary>
+    /// <summary>Turns the alarm off permanently and wakes the timer thread so that it can exit.</summary>
     public void TurnOff()
     {
         _isOff = true;
@@ -37,8 +38,10 @@ internal sealed class Alarm
             Monitor.Pulse(_gate);
     }
 
-    /// <summary>Sleeps until the time that is set.</summary>
-    /// <returns>Now, and by how much the sleep was too long because this process was stopped; microseconds.</returns>
+    /// <summary>Blocks until the deadline is reached, for at most one second.</summary>
+    /// <returns>
+    /// The current time and the duration of a detected process pause (0 if there was none), both in microseconds.
+    /// </returns>
     public (long NowUs, long ExcuseUs) Wait()
     {
         lock (_gate)
@@ -54,7 +57,9 @@ internal sealed class Alarm
                 if (nowUs - plannedUs > StoppedAfterUs)
                     excuseUs = nowUs - plannedUs;
             }
-            _atUs = long.MaxValue; // whoever sets it from now on is not missed: the scan that follows only lowers it again
+            // Reset the deadline before the caller scans its timers. A concurrent call to Set is not lost, because Set only
+            // lowers the deadline.
+            _atUs = long.MaxValue;
             return (nowUs, excuseUs);
         }
     }

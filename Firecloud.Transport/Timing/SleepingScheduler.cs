@@ -1,5 +1,5 @@
-// SleepingScheduler.cs - Akka's timers as timers of .NET, whose thread sleeps until the next one is due. Akka's own scheduler is
-// a wheel that turns every ten milliseconds, whether anything is due or not: that was a quarter of what an idle node did.
+// Implements Akka's scheduler with .NET timers, which sleep until the next deadline. Akka's default timer wheel ticks every 10 ms
+// even if nothing is due, which accounted for a quarter of the work of an idle node.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
@@ -9,22 +9,23 @@ using Akka.Event;
 namespace Firecloud.Transport.Timing;
 
 /// <summary>
-/// Scheduler of an ActorSystem (akka.scheduler.implementation). What repeats never overlaps itself: the time until the next run
-/// begins when one has ended.
+/// An Akka scheduler (akka.scheduler.implementation) that is based on .NET timers. Runs of a repeating job never overlap, because
+/// the interval starts when the previous run has finished.
 /// </summary>
-/// <param name="config">Of the whole system; nothing of it is read.</param>
-/// <param name="log">For jobs that throw.</param>
+/// <param name="config">The configuration of the actor system, which this scheduler does not use.</param>
+/// <param name="log">The log that receives exceptions thrown by jobs.</param>
 public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     : SchedulerBase(config, log),
         IDateTimeOffsetNowTimeProvider,
         IDisposable
 {
-    private readonly ConcurrentDictionary<Job, bool> _jobs = new(); // a set
+    // Used as a concurrent set. The values are ignored.
+    private readonly ConcurrentDictionary<Job, bool> _jobs = new();
     private volatile bool _isOff;
 
     /// <summary>
-    /// The clock that drives the timers. A test that needs virtual time replaces it before starting a node or a client, because
-    /// timers and actors keep the clock with which they were created.
+    /// Gets or sets the clock that drives the timers. A test that needs virtual time replaces the clock before starting a node or
+    /// a client, because timers and actors keep the clock with which they were created.
     /// </summary>
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 
@@ -37,7 +38,10 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     /// <inheritdoc/>
     protected override DateTimeOffset TimeNow => Time.GetUtcNow();
 
-    /// <summary>Runs at once what was not due yet, as Akka's own scheduler does: somebody may wait for it.</summary>
+    /// <summary>
+    /// Stops the scheduler and runs all pending jobs immediately, as Akka's default scheduler does, because callers may be
+    /// waiting for them.
+    /// </summary>
     public void Dispose()
     {
         _isOff = true;
@@ -91,7 +95,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
     private void Add(TimeSpan delay, TimeSpan? interval, Action action, ICancelable? cancelable)
     {
         if (_isOff)
-            throw new SchedulerException("The ActorSystem has ended, and its timers with it.");
+            throw new SchedulerException("Cannot schedule a job because the actor system has terminated.");
         if (cancelable is { IsCancellationRequested: true })
             return;
         var job = new Job(this, interval, action, cancelable);
@@ -101,7 +105,10 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
 
     private sealed class Job
     {
-        /// <summary>Timers of .NET wait for 49 days at most; Akka has some of ten years.</summary>
+        /// <summary>
+        /// The maximum delay of one timer period. Longer delays are split, because .NET timers support at most 49 days and Akka
+        /// schedules delays of ten years.
+        /// </summary>
         private static readonly TimeSpan LongestWait = TimeSpan.FromDays(1);
 
         private readonly SleepingScheduler _scheduler;
@@ -111,13 +118,15 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
         private readonly Lock _gate = new();
         private readonly ITimer _timer;
         private CancellationTokenRegistration _registration;
-        private TimeSpan _left; // beyond what the timer waits now
-        private bool _hasEnded; // under the job's lock, as are changes of the timer: one that was disposed can't be changed
+        private TimeSpan _left; // The part of the delay that remains after the current timer period.
+        // The job's lock protects this field and the timer, because a disposed timer must not be changed.
+        private bool _hasEnded;
 
         public Job(SleepingScheduler scheduler, TimeSpan? interval, Action action, ICancelable? cancelable)
         {
             (_scheduler, _interval, _action, _cancelable) = (scheduler, interval, action, cancelable);
-            // Else the timer holds on to whatever belongs to the caller's request, such as its trace.
+            // Suppress the execution context so that the timer does not capture the caller's async-local state, such as the
+            // current trace.
             AsyncFlowControl? suppressed = ExecutionContext.IsFlowSuppressed() ? null : ExecutionContext.SuppressFlow();
             _timer = scheduler.Time.CreateTimer(
                 static job => ((Job)job!).OnTimer(),
@@ -133,7 +142,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             Rearm(delay);
             if (_cancelable is null)
                 return;
-            // Runs at once where it has been cancelled meanwhile.
+            // The callback runs synchronously if the job has already been canceled.
             var registration = _cancelable.Token.UnsafeRegister(static job => ((Job)job!).End(), this);
             lock (_gate)
             {
@@ -176,7 +185,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             }
         }
 
-        // What throws is not repeated.
+        // Runs the action and returns false if it throws, in which case the job is not repeated.
         private bool TryRun()
         {
             try
@@ -186,7 +195,7 @@ public sealed class SleepingScheduler(Config config, ILoggingAdapter log)
             }
             catch (Exception e)
             {
-                _scheduler.Log.Error(e, "F114 A timer's job failed");
+                _scheduler.Log.Error(e, "F114 A scheduled job threw an exception.");
                 return false;
             }
         }
