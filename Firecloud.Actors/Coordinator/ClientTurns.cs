@@ -1,29 +1,33 @@
-// ClientTurns.cs - what clients have sent and the coordinator has not looked at yet. It looks at the members' answers too, and
-// one client can send in a second what keeps it busy for minutes. So it takes a little of that between two flushes, which come
-// after all else that is there: by turns of each machine, and of each client on it.
-//
-// INPUTS   frames of clients, in the order in which they came.
-// OUTPUTS  the same frames: those of one client in their order.
+// The coordinator also processes the responses of other members, and a single client can send enough requests in one second to
+// keep the coordinator busy for minutes. The coordinator therefore takes only a limited number of client bytes between two
+// flushes.
 using Akka.Actor;
 using Firecloud.Transport;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>The queues of clients' frames. Not thread-safe.</summary>
-/// <param name="mostAtOnce">Bytes of frames between two flushes; one frame in any case.</param>
-/// <param name="mostWaiting">Bytes of frames that wait, about; above it a machine that has more than its share loses what it
-/// sends, and has to ask again.</param>
+/// <summary>
+/// Queues client frames until the coordinator can process them, and serves them round-robin by machine and then by client. The
+/// frames of each client keep their order. This type is not thread-safe.
+/// </summary>
+/// <param name="mostAtOnce">
+/// The number of frame bytes to process between two flushes. At least one frame is always processed.
+/// </param>
+/// <param name="mostWaiting">
+/// The approximate limit for all queued frames, in bytes. Above the limit, frames from a machine that exceeds its fair share are
+/// dropped, and the client must retry.
+/// </param>
 internal sealed class ClientTurns(int mostAtOnce, long mostWaiting)
 {
-    private readonly Dictionary<string, Machine> _machines = []; // those of which something waits
+    private readonly Dictionary<string, Machine> _machines = []; // Contains only machines that have queued frames.
     private readonly Queue<Machine> _turns = [];
     private long _left = mostAtOnce;
     private long _waiting;
 
     public bool IsEmpty => _turns.Count == 0;
 
-    /// <summary>A client's frame came.</summary>
-    /// <returns>True when it is to be looked at now. Else it waits, or is lost.</returns>
+    /// <summary>Admits a client frame for immediate processing if nothing is queued and the byte budget is not used up.</summary>
+    /// <returns>True if the caller must process the frame now; false if the frame was queued or dropped.</returns>
     public bool IsNow(Frame frame, IActorRef sender)
     {
         if (_turns.Count == 0 && _left > 0)
@@ -35,10 +39,12 @@ internal sealed class ClientTurns(int mostAtOnce, long mostWaiting)
         return false;
     }
 
-    /// <summary>All else that was there has been looked at.</summary>
+    /// <summary>
+    /// Resets the byte budget. The coordinator calls this method after processing the other messages in its mailbox.
+    /// </summary>
     public void OnFlush() => _left = mostAtOnce;
 
-    /// <summary>The next frame that is to be looked at now.</summary>
+    /// <summary>Dequeues the next frame in round-robin order, unless the queue is empty or the byte budget is used up.</summary>
     public bool TryNext(out Frame frame, out IActorRef sender)
     {
         (frame, sender) = (null!, null!);
@@ -76,7 +82,7 @@ internal sealed class ClientTurns(int mostAtOnce, long mostWaiting)
         }
         if (_machines.TryAdd(host, machine))
             _turns.Enqueue(machine);
-        // A copy: a part of what came would hold all of it.
+        // Copy the bytes, because a slice would keep the entire receive buffer alive.
         client.Frames.Enqueue((new Frame(frame.Bytes.ToArray()), sender));
         machine.BytesWaiting += length;
         _waiting += length;

@@ -1,5 +1,8 @@
-// CoordinatorActor.cs - drives Protocol/Coordinator: checks and decodes what arrives, sends what a run of inputs produced.
-// The Flush that the actor tells itself comes after all that is in its mailbox already: batches form by themselves.
+// This actor hosts the coordinator state machine. The actor decodes and validates incoming messages and sends the output of the
+// state machine.
+//
+// The actor sends itself a Flush message, which is queued behind all messages already in the mailbox. Output is therefore batched
+// automatically under load.
 using System.Diagnostics;
 using Akka.Actor;
 using Firecloud.Actors.Shared;
@@ -10,15 +13,20 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Runs requests: as their gateway, and as coordinator of the shards it holds.</summary>
+/// <summary>
+/// Executes client requests, both as the gateway that receives them and as the coordinator of the shards that this node owns.
+/// </summary>
 internal sealed class CoordinatorActor : UntypedActor, IWithTimers
 {
-    /// <summary>Between two ticks when nothing waits, milliseconds: well below what Protocol/Coordinator takes for a pause of
-    /// the process.</summary>
+    /// <summary>
+    /// The tick interval of an idle coordinator, in milliseconds. The value must stay well below the gap between ticks that the
+    /// coordinator treats as a process pause.
+    /// </summary>
     private const int IdleTickMs = 250;
 
     private const int QuietAfterMs = 1000;
-    private const int MostOfClient = 1024; // requests in one frame; the client library sends 500
+    // The limit applies per frame. The client library sends at most 500 requests in a frame.
+    private const int MostOfClient = 1024;
     private static readonly TimeSpan LookAgainAfter = TimeSpan.FromMilliseconds(5);
 
     private readonly Protocol.Coordinator _coordinator;
@@ -44,8 +52,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _replies = new WaitingReplies(ways.HasRoom, (gateway, batch) =>
         {
             _traces.End(batch);
-            // The sender of a request that Akka delivered is a plain actor reference. Wrap it with FrameWays.To, because
-            // HasRoom counts only the frames that are sent through a wrapped reference.
+            // The sender of a request that Akka delivered is a plain actor reference. The reference must be wrapped, because the
+            // transport's backpressure check counts only frames that are sent through a wrapped reference.
             _node.EncodeToSend(batch).SendTo(ways.To(gateway), Self);
         });
         _ownership = new OwnershipTracker(node.Configuration.Shards);
@@ -55,7 +63,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
             TickMs = settings.TickMs,
             AnnounceMs = settings.AnnounceMs,
         };
-        // The boot is random already; the jitter only needs to differ between nodes.
+        // The random boot ID is a sufficient seed, because the retry jitter only needs to differ between nodes.
         _coordinator = new Protocol.Coordinator(
             node.Configuration,
             node.Self,
@@ -86,14 +94,15 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     protected override void PostStop()
     {
         foreach (var pending in _early.Take(hasQuorum: true, NowMs))
-            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, "The node stops. Nothing was written."));
-        _coordinator.Gateway.Close("The node stops.");
+            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, "The node is shutting down. Nothing was written."));
+        _coordinator.Gateway.Close("The node is shutting down.");
     }
 
     protected override void OnReceive(object message)
     {
         _coordinator.Wake(NowMs);
-        _coordinator.WallMs = WallMs; // not at ticks only: after a pause they come behind what has waited
+        // Update the clock for every message, because after a process pause the next tick is queued behind older messages.
+        _coordinator.WallMs = WallMs;
         if (message is not (Tick or Flush))
             OnWork();
         switch (message)
@@ -119,7 +128,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case CancelRequest cancel:
                 if (_early.Remove(cancel.Pending))
-                    cancel.Pending.Complete(OperationResult.Refused(RefusalReason.Cancelled, "Cancelled; nothing was written."));
+                    cancel.Pending.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
                 _coordinator.Gateway.Cancel(cancel.Pending);
                 break;
             case Tick:
@@ -127,7 +136,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 break;
             case Look:
                 _looksAgain = false;
-                break; // the flush looks
+                break; // The flush that is scheduled below performs the check.
             case RecordAdopted adopted:
                 (_node, _links) = (_node.Next(adopted.Record), null);
                 _coordinator.Adopt(_node.Configuration);
@@ -147,7 +156,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
                 if (!TakeWaiting())
                     return;
                 break;
-            case IReadOnlyList<PendingRequest> batch: // last: a test for this interface costs more than all others
+            // This case comes last because an interface type check costs more than all the other checks together.
+            case IReadOnlyList<PendingRequest> batch:
                 foreach (var each in batch)
                     Take(each);
                 break;
@@ -161,7 +171,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
-    // The last tick of an idle node may be long ago: what comes now counts from now.
+    // Ticks immediately when an idle node receives work, because the last tick may be old and new timeouts must start from the
+    // current time.
     private void OnWork()
     {
         _lastWorkMs = NowMs;
@@ -194,7 +205,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         if (!_coordinator.IsReady)
         {
             var why = _links?.WhyNotVoting ?? "The node is starting.";
-            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{why} Nothing was written; try again later."));
+            pending.Complete(OperationResult.Refused(RefusalReason.NotReady, $"{why} Nothing was written. Try again later."));
         }
         else
         {
@@ -258,7 +269,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // Who holds what, and whose a gateway's number is, rests on the sender: the transport has proved its address.
+    // The sender address can be trusted because the transport has authenticated it. Per-client quotas and the ownership of
+    // gateway IDs both depend on that address.
     private void OnRequests(RequestBatch batch, IActorRef sender)
     {
         var address = sender.Path.Address;
@@ -280,7 +292,7 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         _coordinator.OnRequests(batch, sender, new Requester(address, address.Host, isTrusted));
     }
 
-    // Members keep reserved keys for their clients.
+    // Only size limits apply to requests from members, because members write reserved keys on behalf of their clients.
     private string? Violation(Request request, bool isMember) =>
         isMember
             ? SizeViolation(request.Key, request.Operation)
@@ -306,7 +318,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     private void OnLinks(LinksChanged links)
     {
         if (_links?.Reachable != links.Reachable)
-            _lastAnnounceMs = 0; // who was away hears with the next tick
+            // Announce shard ownership on the next tick, so that a member that was unreachable is updated quickly.
+            _lastAnnounceMs = 0;
         _links = links;
         _coordinator.IsReady = links.State != NodeState.Waiting;
         _coordinator.SetReachable(links.Usable, links.Suspected | links.New);
@@ -378,8 +391,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
         }
     }
 
-    // What was asked of a quorum only is late before long, and a gateway takes what was sent to it; without another input nobody
-    // would look.
+    // Schedules another flush while a hedged request may become overdue or replies are waiting for send capacity. Without the
+    // timer, neither condition would be checked until the next message arrives.
     private void LookAgain()
     {
         if (_looksAgain || (!_coordinator.MayBeLate && _replies.IsEmpty))
@@ -394,8 +407,8 @@ internal sealed class CoordinatorActor : UntypedActor, IWithTimers
     }
 }
 
-/// <summary>What is the newest version of a shard that the gateway knows to be chosen?</summary>
-/// <param name="Shard">The shard.</param>
+/// <summary>Requests the floor of a shard, which is the highest version that the gateway knows to be chosen.</summary>
+/// <param name="Shard">The shard index.</param>
 internal sealed record FloorQuery(int Shard)
 {
     public TaskCompletionSource<EntryVersion> Answer { get; } = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -3,23 +3,26 @@ using Firecloud.Protocol;
 namespace Firecloud.Actors.Coordinator;
 
 /// <summary>
-/// Requests that come before a node that has just been started has met the others: they wait a moment, each within its own time,
-/// rather than be refused.
+/// Buffers requests that arrive before a newly started node has connected to a quorum, so that the requests are not refused. No
+/// request waits longer than its own timeout.
 /// </summary>
-/// <param name="startedMs">When the node was started, milliseconds.</param>
+/// <param name="startedMs">The monotonic time at which the node started, in milliseconds.</param>
 internal sealed class EarlyRequests(long startedMs)
 {
-    /// <summary>So long after its start a node that has met no quorum refuses at once: there may be none.</summary>
+    /// <summary>
+    /// The time after startup during which requests are buffered, in milliseconds. After this time a node without a quorum
+    /// refuses requests immediately, because a quorum may not exist.
+    /// </summary>
     public const int PatienceMs = 2000;
 
-    private const int MostBytes = 1 << 20; // of all together
+    private const int MostBytes = 1 << 20; // The limit applies to the total size of all buffered requests.
 
     private readonly Queue<(PendingRequest Request, long SinceMs)> _waiting = new();
     private long _bytes;
     private bool _isOver;
 
-    /// <summary>Takes a request.</summary>
-    /// <returns>False when it is to be run, or refused, now.</returns>
+    /// <summary>Buffers a request if the startup period has not ended and the buffer is not full.</summary>
+    /// <returns>True if the request was buffered; false if the caller must execute or refuse the request now.</returns>
     public bool Hold(PendingRequest request, long nowMs)
     {
         if (_isOver || nowMs >= startedMs + PatienceMs || _bytes >= MostBytes)
@@ -29,9 +32,11 @@ internal sealed class EarlyRequests(long startedMs)
         return true;
     }
 
-    /// <summary>Requests that are to be run, or refused, now.</summary>
-    /// <param name="hasQuorum">Whether the node serves: from then on nothing waits here any more.</param>
-    /// <param name="nowMs">Milliseconds.</param>
+    /// <summary>Removes and returns the buffered requests that must be executed or refused now.</summary>
+    /// <param name="hasQuorum">
+    /// True if the node can reach a quorum. Once the value has been true, no more requests are buffered.
+    /// </param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
     public IReadOnlyList<PendingRequest> Take(bool hasQuorum, long nowMs)
     {
         _isOver |= hasQuorum;
@@ -50,8 +55,8 @@ internal sealed class EarlyRequests(long startedMs)
         return due;
     }
 
-    /// <summary>Forgets a request that its caller has given up.</summary>
-    /// <returns>Whether it was here.</returns>
+    /// <summary>Removes a request that its caller has cancelled.</summary>
+    /// <returns>True if the request was in the buffer.</returns>
     public bool Remove(PendingRequest request)
     {
         var count = _waiting.Count;

@@ -5,12 +5,12 @@ using HdrHistogram;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Counts and times the requests of a gateway. Of one thread.</summary>
+/// <summary>Counts the operations of a gateway and measures their latency. This type is not thread-safe.</summary>
 internal sealed class OperationMeter
 {
     private const int WindowMs = 10_000;
     private const int SummaryMs = 1000;
-    private const long MostMicros = 600_000_000; // the longest time-out
+    private const long MostMicros = 600_000_000; // This value equals the longest allowed operation timeout.
 
     private readonly OperationTimes?[] _kinds = new OperationTimes?[Enum.GetValues<OperationKind>().Max(k => (int)k) + 1];
     private long _windowMs;
@@ -28,7 +28,10 @@ internal sealed class OperationMeter
         NodeTelemetry.Record(times.Kind, result, took);
     }
 
-    /// <summary>What was counted, once a second; null where that is told already.</summary>
+    /// <summary>
+    /// Returns the statistics for each operation kind, at most once per second. Returns null if no summary is due or nothing has
+    /// changed.
+    /// </summary>
     public IReadOnlyList<OperationStatus>? Summary(long nowMs)
     {
         var isOver = nowMs - _windowMs >= WindowMs;
@@ -49,10 +52,10 @@ internal sealed class OperationMeter
     {
         public string Kind { get; } = kind;
 
-        /// <summary>Microseconds, to two digits.</summary>
+        /// <summary>Gets the latency histogram of the current window, in microseconds with two significant digits.</summary>
         public LongHistogram Window { get; } = new(MostMicros, 2);
 
-        /// <summary>By <see cref="ResultKind"/>.</summary>
+        /// <summary>Gets the number of completed operations, indexed by <see cref="ResultKind"/>.</summary>
         public long[] Answers { get; } = new long[Enum.GetValues<ResultKind>().Length + 1];
 
         public OperationStatus Status =>

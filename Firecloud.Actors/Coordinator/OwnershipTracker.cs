@@ -3,13 +3,15 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Coordinator;
 
-/// <summary>Detects changes in the set of shards that a coordinator owns. It allocates only when the set has changed.</summary>
+/// <summary>
+/// Detects changes in the set of shards that a coordinator owns. The tracker allocates memory only when the set has changed.
+/// </summary>
 /// <param name="shards">The number of shards in the cluster.</param>
 internal sealed class OwnershipTracker(int shards)
 {
     private readonly bool[] _isOwned = new bool[shards];
 
-    /// <summary>Returns the owned shards if they differ from those of the previous call, and otherwise null.</summary>
+    /// <summary>Returns the owned shards if they have changed since the previous call, or null if they have not.</summary>
     public ShardsOwned? TakeChange(Proposer proposer)
     {
         var hasChanged = false;

@@ -5,8 +5,8 @@ using Firecloud.Protocol;
 namespace Firecloud.Actors.Coordinator;
 
 /// <summary>
-/// What OpenTelemetry sees of a node: for each request that came with its caller's trace an activity where it was taken (gateway)
-/// and where it is run (owner), and one for each replica that is asked, until it answers. Where nobody listens nothing is kept.
+/// Creates the OpenTelemetry activities of a node. A request that carries a trace context gets one activity on the gateway, one
+/// on the shard owner, and one for each replica call. No state is kept if there are no listeners.
 /// </summary>
 internal sealed class RequestTraces
 {
@@ -15,11 +15,11 @@ internal sealed class RequestTraces
     private static readonly ActivitySource Source = new(NodeTelemetry.Name);
 
     private readonly Dictionary<RequestId, (Activity Activity, Key Key)> _underWay = [];
-    private readonly Dictionary<Key, Activity> _byKey = []; // the last one under way
+    private readonly Dictionary<Key, Activity> _byKey = []; // Maps each key to its most recent in-flight activity.
     private readonly Dictionary<(ulong Round, int Member), Activity> _asked = [];
     private PendingRequest? _submitted;
 
-    /// <summary>Hands a request of this node's own clients to its gateway.</summary>
+    /// <summary>Submits a request from a local client to the gateway and starts the gateway activity for the request.</summary>
     public void Submit(PendingRequest pending, Protocol.Coordinator coordinator)
     {
         var activity = Start("gateway", pending.Operation.Kind, pending.TraceParent);
@@ -27,14 +27,15 @@ internal sealed class RequestTraces
             pending.TraceParent = activity.Id;
         _submitted = pending;
         coordinator.Submit(pending);
-        // Some are answered at once, and those that there is no room for never had a number.
+        // A request is not in flight if it completed synchronously, or if it was refused for lack of capacity before it received
+        // an ID.
         var isUnderWay = _submitted is not null && pending.Id != default;
         _submitted = null;
         if (activity is not null && !(isUnderWay && TryAdd(pending.Id, activity, pending.Key)))
             End(activity);
     }
 
-    /// <summary>The gateway has answered.</summary>
+    /// <summary>Ends the gateway activity of a completed request and records the result.</summary>
     public void Answered(PendingRequest pending, in OperationResult result)
     {
         if (_submitted == pending)
@@ -42,7 +43,7 @@ internal sealed class RequestTraces
         End(Remove(pending.Id)?.SetTag("firecloud.answer", $"{result.Kind}"));
     }
 
-    /// <summary>Requests of other gateways.</summary>
+    /// <summary>Starts an owner activity for each traced request in a batch from another gateway.</summary>
     public void Begin(RequestBatch batch)
     {
         if (!Source.HasListeners())
@@ -50,13 +51,13 @@ internal sealed class RequestTraces
         foreach (var request in batch.Requests)
         {
             if (request.TraceParent is null || _underWay.ContainsKey(request.Id))
-                continue; // most are of no trace
+                continue; // Most requests are not traced.
             if (Start("owner", request.Operation.Kind, request.TraceParent) is { } activity)
                 TryAdd(request.Id, activity, request.Key);
         }
     }
 
-    /// <summary>Answers to other gateways.</summary>
+    /// <summary>Ends the owner activities of the requests that a reply batch completes.</summary>
     public void End(ReplyBatch batch)
     {
         if (_underWay.Count == 0)
@@ -67,7 +68,7 @@ internal sealed class RequestTraces
         }
     }
 
-    /// <summary>A replica is asked, on behalf of whoever writes the record or reads the key.</summary>
+    /// <summary>Starts a replica activity for each item of a replica request that belongs to a traced read or write.</summary>
     public void Ask(int member, NodeContext node, ReplicaRequest request)
     {
         if (_underWay.Count == 0)
@@ -81,7 +82,7 @@ internal sealed class RequestTraces
         }
     }
 
-    /// <summary>A replica has answered.</summary>
+    /// <summary>Ends the replica activities of the items in a replica response.</summary>
     public void OnAnswer(ReplicaAnswer answer)
     {
         if (_asked.Count == 0)
@@ -93,7 +94,10 @@ internal sealed class RequestTraces
         }
     }
 
-    /// <summary>Ends those that nobody will answer: passed on, given up, or asked of a member that is gone.</summary>
+    /// <summary>
+    /// Ends activities that have timed out, for example because the request was forwarded or abandoned, or because the replica is
+    /// unreachable.
+    /// </summary>
     public void EndOld()
     {
         if (_underWay.Count == 0 && _asked.Count == 0)
@@ -120,7 +124,8 @@ internal sealed class RequestTraces
             }
             return null;
         }
-        // A round without a key asks whether the owner still is one, for all that are read.
+        // A call without a key confirms shard ownership for all pending reads, so the call is attributed to an arbitrary traced
+        // request.
         return item.Key == default ? _byKey.Values.FirstOrDefault() : _byKey.GetValueOrDefault(item.Key);
     }
 
@@ -146,11 +151,12 @@ internal sealed class RequestTraces
     {
         if (caller is null || _underWay.Count >= Most || !Source.HasListeners())
             return null;
-        // Whoever began the trace has decided whether it is kept.
+        // Respect the sampling decision of the caller that started the trace.
         if (!ActivityContext.TryParse(caller, null, isRemote: true, out var context) || !IsKept(context))
             return null;
         var activity = Source.StartActivity($"{role} {what}", ActivityKind.Server, context);
-        Activity.Current = null; // this actor's thread goes on with others' work
+        // Clear the ambient activity, because this thread goes on to process unrelated requests.
+        Activity.Current = null;
         return activity?.SetTag("db.system.name", "firecloud");
     }
 

@@ -4,18 +4,18 @@ using Firecloud.Protocol;
 namespace Firecloud.Actors.Coordinator;
 
 /// <summary>
-/// Replies that wait until their gateway has taken most of what was sent to it. Encoded, each would hold its own copy of a value
-/// that many have asked for; a few hundred large ones would take all memory of a small node.
+/// Queues unencoded replies until the transport has send capacity for their gateway. Each encoded reply holds its own copy of the
+/// value, so a few hundred replies with a large value could exhaust the memory of a small node.
 /// </summary>
-/// <param name="hasRoom">Whether who is at an address can be sent more.</param>
-/// <param name="send">Encodes and sends.</param>
+/// <param name="hasRoom">A function that returns true if the transport can accept more data for an address.</param>
+/// <param name="send">A callback that encodes a reply batch and sends it to a gateway.</param>
 internal sealed class WaitingReplies(Func<Address, bool> hasRoom, Action<IActorRef, ReplyBatch> send)
 {
     private readonly Dictionary<Address, Queue<(IActorRef Gateway, ReplyBatch Batch)>> _waiting = [];
 
     public bool IsEmpty => _waiting.Count == 0;
 
-    /// <summary>Sends replies behind all earlier ones of their gateway.</summary>
+    /// <summary>Sends a reply batch, or queues the batch if the gateway has earlier queued replies or no send capacity.</summary>
     public void Send(IActorRef gateway, ReplyBatch batch)
     {
         var address = gateway.Path.Address;
@@ -31,7 +31,7 @@ internal sealed class WaitingReplies(Func<Address, bool> hasRoom, Action<IActorR
         queue.Enqueue((gateway, batch));
     }
 
-    /// <summary>Sends what can be sent by now.</summary>
+    /// <summary>Sends queued replies to each gateway for as long as the gateway has send capacity.</summary>
     public void SendWaiting()
     {
         foreach (var (address, queue) in _waiting)

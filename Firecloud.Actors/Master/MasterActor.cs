@@ -1,6 +1,5 @@
-// MasterActor.cs - holds the configuration (members, votes, who is master) and answers for it: status, and what clients need
-// to know to send their requests. Changes of the configuration (protocol.md section 9) will be decided here. It does not make its
-// node the master: that is the member with most votes, whose replica breaks ties.
+// This actor runs on every node and does not make its node the master. The master is the member with the most votes, whose
+// replica breaks ties.
 using Akka.Actor;
 using Firecloud.Actors.Settings;
 using Firecloud.Actors.Shared;
@@ -13,7 +12,7 @@ using Cluster = Akka.Cluster.Cluster;
 namespace Firecloud.Actors.Master;
 
 /// <summary>
-/// Answers for configuration and status: who the members are, who is master, and how this node is. Every node has one.
+/// Serves status requests, cluster configuration requests from clients, and admin commands, including membership changes.
 /// </summary>
 internal sealed class MasterActor : UntypedActor, IWithTimers
 {
@@ -28,7 +27,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
     // effect later.
     private static readonly AdminReply TimedOut = new(
         false,
-        "The node did not complete the command in time; see firecloud status."
+        "The node did not complete the command in time. Run 'firecloud status' to check whether the command took effect."
     )
     {
         IsUnknown = true,
@@ -60,7 +59,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _links = links;
                 break;
             case LinksChanged:
-                break; // of who was member before
+                break; // Ignore the view because it belongs to a different epoch, whose members may differ.
             case RecordAdopted adopted:
                 _node = _node.Next(adopted.Record);
                 _links = _links?.Epoch == _node.Configuration.Epoch ? _links : null;
@@ -120,7 +119,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
                 _changes.OnPage(page);
                 break;
             case AdminReply:
-                break; // no page now: it is asked for again
+                break; // The member could not return a page. The re-replication retries the request.
             case StatusRequest:
                 AskTransport(frame: true);
                 break;
@@ -150,7 +149,7 @@ internal sealed class MasterActor : UntypedActor, IWithTimers
         _changes.Order(request, reply => asker.Tell(written(reply), ActorRefs.NoSender));
     }
 
-    // The routes are the transport's; asked each time, so that the status is what is now.
+    // Queries the transport for every status request, so that the status shows the current routes.
     private void AskTransport(bool frame)
     {
         var to = Sender;

@@ -1,5 +1,5 @@
-// MemberChanges.cs - drives Protocol/ConfigurationDriver on one node: its requests go to the own gateway, its questions to
-// members' replicas, and what was decided to everybody (protocol.md section 9).
+// This class hosts the Reconfigurator state machine. The class sends the Reconfigurator's reads and writes to the local gateway,
+// its scan requests to the replicas, and each chosen configuration to all members.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
@@ -10,9 +10,12 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Master;
 
-/// <summary>Changes members, at the node whose turn it is. Part of <see cref="MasterActor"/>, on its thread.</summary>
-/// <param name="node">What it begins with.</param>
-/// <param name="self">The actor; answers come to it as <see cref="Answered"/>.</param>
+/// <summary>
+/// Carries out membership changes when this node is responsible for them. This class runs inside <see cref="MasterActor"/> and is
+/// not thread-safe.
+/// </summary>
+/// <param name="node">The initial node context.</param>
+/// <param name="self">The hosting actor, which receives operation results as <see cref="Answered"/> messages.</param>
 internal sealed class MemberChanges(NodeContext node, IActorRef self)
 {
     private readonly ConfigurationDriver _driver = new(node.Self, node.Record);
@@ -20,22 +23,22 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
     private uint _whole;
     private ConfigurationRecord? _told;
 
-    // What was decided a moment ago the own replica has not adopted yet.
+    // Prefer the configuration that was just chosen, because the local replica may not have installed it yet.
     private ConfigurationRecord Newest => _driver.News ?? _node.Record;
 
     private long NowMs => _node.Time.MonotonicMs();
 
-    /// <summary>Something is still to be done, by some node.</summary>
+    /// <summary>Gets a value indicating whether a membership change is in progress on any node.</summary>
     public bool IsUnderWay => Newest.IsUnderWay;
 
-    /// <summary>For people: what is under way; null where nothing is.</summary>
+    /// <summary>Gets a human-readable description of the membership change in progress, or null if there is none.</summary>
     public string? Progress =>
         !IsUnderWay ? null
-        : _driver.Sweep is { } sweep ? $"bringing all keys to a quorum of the new votes, {100 * sweep.Fraction:0} %"
-        : Newest.Goal is { } goal ? $"on the way to {MemberChange.Members(goal)}"
-        : "bringing all keys to a quorum of the new votes";
+        : _driver.Sweep is { } sweep ? $"re-replicating all keys to a quorum of the new configuration, {100 * sweep.Fraction:0} %"
+        : Newest.Goal is { } goal ? $"changing the membership to {MemberChange.Members(goal)}"
+        : "re-replicating all keys to a quorum of the new configuration";
 
-    /// <summary>The own node has adopted a record.</summary>
+    /// <summary>Updates the state after the local node has installed a new configuration.</summary>
     public void OnAdopted(RecordAdopted adopted)
     {
         _node = _node.Next(adopted.Record);
@@ -43,8 +46,8 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
         OnTick(_whole);
     }
 
-    /// <summary>Time passes.</summary>
-    /// <param name="whole">Members that answer and vote. Bit i is member i.</param>
+    /// <summary>Advances the timers of the reconfiguration and sends any resulting messages.</summary>
+    /// <param name="whole">A bit mask of the members that are responsive and can vote. Bit i represents member i.</param>
     public void OnTick(uint whole)
     {
         _whole = whole;
@@ -52,14 +55,14 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
         Send();
     }
 
-    /// <summary>A request of the driver was answered.</summary>
+    /// <summary>Passes the result of a read or write to the reconfiguration state machine.</summary>
     public void OnAnswered(Answered answered)
     {
         answered.Pending.Complete(answered.Result);
         Send();
     }
 
-    /// <summary>A member has told what it holds.</summary>
+    /// <summary>Passes a page of keys from a member's replica to the re-replication.</summary>
     public void OnPage(ScanAnswer page)
     {
         _driver.OnPage(page);
@@ -67,14 +70,14 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
     }
 
     private static AdminReply NoQuorum { get; } =
-        new(false, "The membership could not be read from a quorum; see firecloud status. Nothing was changed.")
+        new(false, "The membership could not be read from a quorum. Run 'firecloud status' to see which members are reachable. Nothing was changed.")
         {
             IsRetryable = true,
         };
 
-    /// <summary>An operator wants something.</summary>
-    /// <param name="request">What.</param>
-    /// <param name="told">Gets the answer.</param>
+    /// <summary>Executes a membership command from an operator.</summary>
+    /// <param name="request">The membership command to execute.</param>
+    /// <param name="told">A callback that receives the reply to the command.</param>
     public void Order(MemberRequest request, Action<AdminReply> told)
     {
         if (ValidateAddress(request) is { } why)
@@ -118,7 +121,7 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
 
     private void Send()
     {
-        // An answer may come at once, and lead to more.
+        // Loop because a request can complete synchronously and produce further requests.
         while (_driver.Requests.Count > 0)
         {
             var requests = _driver.Requests.ToArray();
@@ -136,7 +139,8 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
             Tell(news);
     }
 
-    // The own replica adopts it, then everything else here; a member that misses this hears of it by the greetings.
+    // Sends a newly chosen configuration to the local replica, which installs it, and to all other members. A member that misses
+    // the message detects the new configuration through heartbeats.
     private void Tell(ConfigurationRecord news)
     {
         if (!news.IsNewerThan(_told))
@@ -148,7 +152,7 @@ internal sealed class MemberChanges(NodeContext node, IActorRef self)
             peer.Links.Tell(frame, ActorRefs.NoSender);
     }
 
-    /// <summary>A request of the driver, and its answer.</summary>
+    /// <summary>Carries the result of a reconfiguration read or write back to the hosting actor.</summary>
     internal sealed record Answered(PendingRequest Pending, OperationResult Result);
 
     private sealed class Request(PendingRequest pending, IActorRef self)

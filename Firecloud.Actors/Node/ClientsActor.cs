@@ -5,9 +5,13 @@ using Firecloud.Transport;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>The one actor that clients write to: lets through what clients may ask, to whom it concerns.</summary>
-/// <remarks>Who proved only the clients' secret reaches no other actor (the transport's client-paths), so members' messages and
-/// operators' orders, which the other actors take, need the members' secret.</remarks>
+/// <summary>
+/// Receives all messages from remote clients and forwards each permitted message kind to the actor that handles it.
+/// </summary>
+/// <remarks>
+/// The transport's client-paths setting prevents a peer that authenticated with the client secret from reaching any other actor.
+/// Replication messages and admin commands therefore require the members' secret.
+/// </remarks>
 internal sealed class ClientsActor(
     IActorRef coordinator,
     IActorRef master,

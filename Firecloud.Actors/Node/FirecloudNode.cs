@@ -11,7 +11,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>One Firecloud node inside an ActorSystem.</summary>
+/// <summary>Represents a Firecloud node that runs inside an <see cref="ActorSystem"/>.</summary>
 public sealed class FirecloudNode : IExtension, ILocalGateway
 {
     private readonly IActorRef _actor;
@@ -34,10 +34,10 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         LocalGateways.Add(system, this);
     }
 
-    /// <summary>The node's settings.</summary>
+    /// <summary>Gets the settings of the node.</summary>
     public NodeSettings Settings => _context.Settings;
 
-    /// <summary>Who the members are now.</summary>
+    /// <summary>Gets the current cluster configuration, which lists the members and their votes.</summary>
     public Configuration Configuration => _context.Configuration;
 
     /// <inheritdoc/>
@@ -46,31 +46,45 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
     /// <inheritdoc/>
     public SizeLimits Limits => Settings.Limits;
 
-    /// <summary>While it is set the node does not say that it serves, though it does.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the node is warming up. During warm-up the node serves requests but reports that
+    /// it is not ready.
+    /// </summary>
     internal bool IsWarmingUp
     {
         get => _context.IsWarmingUp;
         set => _context.IsWarmingUp = value;
     }
 
-    /// <summary>What it counted.</summary>
+    /// <summary>Gets the diagnostic counters of the node.</summary>
     public NodeCounters Counters => _context.Counters;
 
-    /// <summary>Starts a node in an ActorSystem that was created with <see cref="SystemConfig"/>.</summary>
-    /// <param name="system">The system; its name must be the same on every node.</param>
-    /// <returns>The node; the same one when called again.</returns>
-    /// <exception cref="ConfigurationException">A setting can't work; the message says which and what to do.</exception>
-    /// <exception cref="StoreRefusedException">The folder can't be used; the message says why and what to do.</exception>
+    /// <summary>
+    /// Starts a node in an actor system that was created with the configuration from <see cref="SystemConfig"/>.
+    /// </summary>
+    /// <param name="system">The actor system. The system name must be the same on every node.</param>
+    /// <returns>The node. Repeated calls for the same actor system return the same instance.</returns>
+    /// <exception cref="ConfigurationException">
+    /// A setting is invalid. The message names the setting and explains how to correct it.
+    /// </exception>
+    /// <exception cref="StoreRefusedException">
+    /// The data directory cannot be used. The message gives the reason and the remedy.
+    /// </exception>
     public static FirecloudNode Start(ActorSystem system) => system.WithExtension<FirecloudNode, Provider>();
 
-    /// <summary>The node of a system, or null where none was started.</summary>
-    /// <param name="system">The system.</param>
+    /// <summary>Returns the node that runs in an actor system, or null if no node was started there.</summary>
+    /// <param name="system">The actor system to search.</param>
     public static FirecloudNode? Find(ActorSystem system) =>
         system.HasExtension<FirecloudNode>() ? system.GetExtension<FirecloudNode>() : null;
 
-    /// <summary>The whole configuration of a node's ActorSystem: Akka, transport, defaults.</summary>
-    /// <param name="user">What the user wrote: the section <c>firecloud</c>, and whatever else of Akka's.</param>
-    /// <exception cref="ConfigurationException">A setting can't work; the message says which and what to do.</exception>
+    /// <summary>
+    /// Builds the complete configuration for a node's actor system by combining the user's settings with the defaults for Akka,
+    /// the transport and Firecloud.
+    /// </summary>
+    /// <param name="user">The user's configuration, which contains the <c>firecloud</c> section and any Akka overrides.</param>
+    /// <exception cref="ConfigurationException">
+    /// A setting is invalid. The message names the setting and explains how to correct it.
+    /// </exception>
     public static Config SystemConfig(Config user)
     {
         var settings = NodeSettings.From(user);
@@ -95,28 +109,32 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             .WithFallback(provider)
             .WithFallback(AkkaOverUdp.Config)
             .WithFallback(NodeSettings.Reference);
-        // What is wrong there is better said now than by a system that fails to start
+        // Validate the transport settings now, because the error is clearer here than when the actor system fails to start.
         _ = new UdpSettings(config.GetConfig(UdpSettings.Section));
         return config;
     }
 
-    /// <summary>Hands a request to this node's gateway. Never blocks; the answer comes through the request itself.</summary>
-    /// <param name="request">The request.</param>
+    /// <summary>
+    /// Submits a request to this node's gateway without blocking. The result is delivered by completing the request object.
+    /// </summary>
+    /// <param name="request">The request to execute.</param>
     public void Submit(PendingRequest request) => _actor.Tell(request, ActorRefs.NoSender);
 
-    /// <summary>Hands several requests to this node's gateway, as one message.</summary>
-    /// <param name="requests">Not to be changed afterwards.</param>
+    /// <summary>Submits several requests to this node's gateway in a single actor message.</summary>
+    /// <param name="requests">The requests to execute. The caller must not modify the list afterwards.</param>
     public void Submit(IReadOnlyList<PendingRequest> requests) => _actor.Tell(requests, ActorRefs.NoSender);
 
-    /// <summary>Gives a request up.</summary>
-    /// <param name="request">A request that was submitted here.</param>
+    /// <summary>Cancels a pending request.</summary>
+    /// <param name="request">A request that was submitted to this node.</param>
     public void Cancel(PendingRequest request) => _actor.Tell(new CancelRequest(request), ActorRefs.NoSender);
 
     /// <inheritdoc/>
     public void RaiseFloors(EntryVersion floor) => _actor.Tell(new RaiseFloors(floor), ActorRefs.NoSender);
 
-    /// <summary>The newest version of a key's shard that this node's gateway knows to be chosen.</summary>
-    /// <param name="key">The key.</param>
+    /// <summary>
+    /// Returns the floor of a key's shard, which is the highest version that this node's gateway knows to be chosen.
+    /// </summary>
+    /// <param name="key">The key that identifies the shard.</param>
     public Task<EntryVersion> FloorAsync(Key key)
     {
         var query = new Coordinator.FloorQuery(key.Shard(Configuration.Shards));
@@ -133,27 +151,28 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         _actor.Tell(new NodeEventsActor.Subscribe(subscriber), ActorRefs.NoSender);
     }
 
-    /// <summary>This node's status.</summary>
-    /// <param name="timeout">How long to wait for it.</param>
+    /// <summary>Returns the current status of this node.</summary>
+    /// <param name="timeout">The maximum time to wait for the status.</param>
     public Task<NodeStatus> StatusAsync(TimeSpan timeout) => _actor.Ask<NodeStatus>(new StatusRequest(), timeout);
 
     /// <summary>
-    /// Gives up what only missing members know: a recovery that waits for a quorum of memory goes on without it.
+    /// Forces a stalled recovery to continue without a quorum of complete stores. Data that exists only on the missing members is
+    /// lost.
     /// </summary>
-    /// <param name="timeout">How long to wait for the answer.</param>
-    /// <returns>What was done, for people.</returns>
+    /// <param name="timeout">The maximum time to wait for the result.</param>
+    /// <returns>A human-readable description of the result.</returns>
     public async Task<string> ForceRecoveryAsync(TimeSpan timeout) =>
         (await _actor.Ask<AdminReply>(new AdminRequest(AdminOrder.ForceRecovery), timeout)).Message;
 
-    /// <summary>Gives the cluster an order about its members.</summary>
+    /// <summary>Executes a membership command and returns the reply.</summary>
     internal Task<AdminReply> OrderAsync(MemberRequest request, TimeSpan timeout) => _actor.Ask<AdminReply>(request, timeout);
 
-    /// <summary>Asks a member, this one or another, for a page of its keys.</summary>
-    /// <param name="member">Which one.</param>
-    /// <param name="question">From where.</param>
-    /// <param name="timeout">How long to wait.</param>
-    /// <returns>Null where it can't, or what came is not the answer.</returns>
-    /// <exception cref="AskTimeoutException">No answer came.</exception>
+    /// <summary>Requests a page of keys from the replica of a member, which may be the local member.</summary>
+    /// <param name="member">The index of the member to query.</param>
+    /// <param name="question">The scan request, which specifies where the page starts.</param>
+    /// <param name="timeout">The maximum time to wait for the response.</param>
+    /// <returns>The page, or null if the member cannot serve the scan or the response does not match the request.</returns>
+    /// <exception cref="AskTimeoutException">The member did not respond in time.</exception>
     internal async Task<ScanAnswer?> PageAsync(int member, ScanQuestion question, TimeSpan timeout)
     {
         var frame = await _context.Peers[member].Scans.Ask<Frame>(_context.Encode(question), timeout).ConfigureAwait(false);
@@ -183,7 +202,8 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
             : new MemoryRecordStore(configuration.Shards, configuration.Members.Count) { Identity = new StoreIdentity(boot) };
     }
 
-    // What the cluster decided counts; of the settings only who this node is.
+    // Checks the node's index and address against the stored cluster configuration, which takes precedence over the member list
+    // in the settings. Returns an error message, or null if the node may start.
     private static string? ValidateMembership(NodeSettings settings, ConfigurationRecord? record, StoreIdentity identity)
     {
         if (record is null)
@@ -194,17 +214,18 @@ public sealed class FirecloudNode : IExtension, ILocalGateway
         var (isThere, isItsMemory) = (place == settings.Self, identity.IsWhole && identity.Since == own.Since);
         if (isThere && (isItsMemory || !identity.IsWhole))
             return null;
-        // The same memory at another address: it waits until the cluster knows that.
+        // The member's store has moved to a new address. The node may start, and waits until the cluster configuration contains
+        // the new address.
         if (place < 0 && own != Protocol.Member.Nobody && isItsMemory)
             return null;
         if (isThere)
         {
-            return $"{settings.Storage.Folder} predates the removal of {settings.Address}. Rejoining the cluster requires an empty data directory.";
+            return $"The data directory {settings.Storage.Folder} predates the removal of {settings.Address}. Rejoining the cluster requires an empty data directory.";
         }
         return place < 0
-            ? $"{settings.Address} is no member of this cluster any more; since {record.Configuration}. To bring the machine back: firecloud member add, "
-                + $"and an empty folder instead of {settings.Storage.Folder}."
-            : $"{settings.Address} is member {place} of this cluster, and not {settings.Self}: set firecloud.node.";
+            ? $"{settings.Address} is no longer a member of this cluster. The stored configuration is {record.Configuration}. To rejoin, run 'firecloud member add' "
+                + $"and start the node with an empty data directory instead of {settings.Storage.Folder}."
+            : $"{settings.Address} is member {place} of this cluster, but the node is configured as member {settings.Self}. Correct the firecloud.node setting.";
     }
 
     private sealed class Provider : ExtensionIdProvider<FirecloudNode>

@@ -1,26 +1,27 @@
-// KeyScan.cs - which keys there are, read at members with a quorum of votes and decided key by key (Protocol/Scan.cs): a key that
-// was there all the while is found, one that was deleted before is not, one that came or went meanwhile may be.
+// A key scan reads the keys from members that together hold a quorum of votes. The scan returns every key that exists for its
+// whole duration and no key that was deleted before it started. Keys that are created or deleted during the scan may or may not
+// be returned.
 //
-// CURSOR   the number of a leaf of the shards' hash trees: a place among all keys that depends on nothing but the number of
-//          shards. So nothing is kept between two calls, any node goes on with it, and no key comes twice. A step reads whole
-//          leaves.
+// The cursor is the index of a leaf in the shards' Merkle trees, so its meaning depends only on the number of shards. The scan
+// therefore keeps no state between calls and can continue on any node. Each call reads complete leaves, so that no key is
+// returned twice.
 using Akka.Actor;
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>Keys, and where to go on; 0 at the end.</summary>
+/// <summary>A page of keys and the cursor from which to continue the scan. The cursor is 0 when the scan is complete.</summary>
 internal sealed record KeyPage(IReadOnlyList<Key> Keys, long Cursor);
 
-/// <summary>The keys can't be read.</summary>
-/// <param name="result">A refusal.</param>
+/// <summary>The exception that is thrown when a key scan cannot read the keys from a quorum.</summary>
+/// <param name="result">The result that describes why the scan failed.</param>
 internal sealed class KeyScanException(in OperationResult result) : Exception(result.Message)
 {
     public OperationResult Result { get; } = result;
 }
 
-/// <summary>Reads keys in the order of their places.</summary>
-/// <param name="node">The node that asks the members.</param>
+/// <summary>Enumerates the keys of the cluster in the order of their shard and Merkle tree leaf.</summary>
+/// <param name="node">The local node, which sends the scan requests to the members.</param>
 internal sealed class KeyScan(FirecloudNode node)
 {
     private const int Batch = 64;
@@ -28,16 +29,21 @@ internal sealed class KeyScan(FirecloudNode node)
 
     private ulong _nonce;
 
-    /// <summary>Places of the cluster: cursors are below this.</summary>
+    /// <summary>
+    /// Returns the total number of Merkle tree leaves in all shards, which is the exclusive upper bound for cursors.
+    /// </summary>
     public static long Places(FirecloudNode node) => (long)node.Configuration.Shards * HashTree.Leaves;
 
-    /// <summary>Reads from a place on.</summary>
-    /// <param name="cursor">From 0.</param>
-    /// <param name="count">About so many keys, whether they pass the filter or not; whole leaves are read.</param>
-    /// <param name="rounds">At most so many pages of each member.</param>
-    /// <param name="filter">Which keys are wanted.</param>
-    /// <param name="stop">Ends it.</param>
-    /// <exception cref="KeyScanException">Too few members answer.</exception>
+    /// <summary>Reads the next page of keys, starting at a cursor.</summary>
+    /// <param name="cursor">The cursor returned with the previous page, or 0 to start a new scan.</param>
+    /// <param name="count">
+    /// The approximate number of keys to examine before filtering. The number may be exceeded because Merkle tree leaves are read
+    /// completely.
+    /// </param>
+    /// <param name="rounds">The number of pages to request from each member before returning at the next leaf boundary.</param>
+    /// <param name="filter">A predicate that selects the keys to return.</param>
+    /// <param name="stop">A token that cancels the scan.</param>
+    /// <exception cref="KeyScanException">The members that respond do not form a quorum.</exception>
     public async Task<KeyPage> ReadAsync(long cursor, int count, int rounds, Predicate<Key> filter, CancellationToken stop)
     {
         var places = Places(node);
@@ -66,7 +72,7 @@ internal sealed class KeyScan(FirecloudNode node)
                 return await PageAsync(found, open, 0, stop).ConfigureAwait(false);
             if (keys.Count == Batch)
                 continue;
-            // Between two pages that end with a leaf nothing is half read.
+            // The scan can return only at a leaf boundary, because a cursor cannot represent a partially read leaf.
             var at = ((long)scan.At.Shard * HashTree.Leaves) + scan.At.Leaf;
             if (scan.At.Key is null && at > cursor && (seen >= count || rounds <= 0))
                 return await PageAsync(found, open, at, stop).ConfigureAwait(false);
@@ -92,7 +98,7 @@ internal sealed class KeyScan(FirecloudNode node)
             throw new KeyScanException(
                 OperationResult.Refused(
                     RefusalReason.TimedOut,
-                    $"The node did not say whom it reaches within {Patience.TotalSeconds:0} s. Nothing was changed; try again."
+                    $"The node did not report its reachable members within {Patience.TotalSeconds:0} s. Nothing was changed. Try again."
                 )
             );
         }
@@ -108,7 +114,7 @@ internal sealed class KeyScan(FirecloudNode node)
         throw new KeyScanException(
             OperationResult.Refused(
                 RefusalReason.NoQuorum,
-                $"Members with {reached} of {votes.Quorum} votes needed can be read. Nothing was changed; it is safe to try again."
+                $"The scan could read from members with only {reached} of the {votes.Quorum} required votes. Nothing was changed, and it is safe to try again."
             ) with
             {
                 VotesReachable = reached,
@@ -150,7 +156,7 @@ internal sealed class KeyScan(FirecloudNode node)
         }
     }
 
-    // What the members do not agree about yet is asked for as a get is.
+    // Builds the result page. A key on which the members disagree is resolved with a regular Get operation.
     private async Task<KeyPage> PageAsync(List<Key> found, List<Key> open, long cursor, CancellationToken stop)
     {
         foreach (var part in open.Chunk(Batch))

@@ -6,12 +6,15 @@ using Firecloud.Transport;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>Tells clients which keys there are. It reads them at the members, for a few clients at a time.</summary>
+/// <summary>
+/// Serves key listing requests from remote clients by scanning the replicas. The number of concurrent scans is limited.
+/// </summary>
 internal sealed class KeysActor(NodeContext node) : UntypedActor
 {
-    private const int MostAtOnce = 8; // and one for each client, so that no few of them keep the others out
+    // Each client is also limited to one scan, so that a single client cannot starve the others.
+    private const int MostAtOnce = 8;
     private const int MostKeys = 1024;
-    private const int MostBytes = 1 << 20; // of an answer, about
+    private const int MostBytes = 1 << 20; // This is the approximate size limit of one response.
     private const int RoundsPerAnswer = 4;
 
     private readonly CancellationTokenSource _stopping = new();
@@ -44,7 +47,7 @@ internal sealed class KeysActor(NodeContext node) : UntypedActor
         }
         if (_underWay.Count == MostAtOnce || !_underWay.Add(Sender.Path.Address))
         {
-            const string busy = "This node reads keys for this client already, or for many. Ask another one, or try again.";
+            const string busy = "This node is already running a key scan for this client or has reached its limit of concurrent scans. Try again, or use another node.";
             Sender.Tell(node.Encode(new AdminReply(false, busy)), Self);
             return;
         }
@@ -68,7 +71,7 @@ internal sealed class KeysActor(NodeContext node) : UntypedActor
                 .ConfigureAwait(false);
             answer = new KeysAnswer(page.Cursor, page.Keys);
         }
-#pragma warning disable CA1031 // A member may have left meanwhile, and whatever else: the client asks again.
+#pragma warning disable CA1031 // Any failure, such as a member leaving during the scan, is returned to the client, which retries.
         catch (Exception e)
 #pragma warning restore CA1031
         {

@@ -1,5 +1,5 @@
-// LinksActor.cs - whom this node reaches and who votes: greets the other members, drives Formation and LinkView, listens to the
-// transport, and tells the node's other actors. Also joins Akka.Cluster, which is advisory: see docs/architecture.md.
+// This actor hosts the ClusterBootstrap and ReachabilityView state machines. The actor also joins Akka.Cluster, whose membership
+// is advisory only (see docs/architecture.md).
 using Akka.Actor;
 using Akka.Cluster;
 using Akka.Event;
@@ -12,14 +12,21 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>Greets the other members and keeps the view of them.</summary>
+/// <summary>
+/// Exchanges heartbeats with the other members, tracks which members are reachable and can vote, and publishes that view to the
+/// node's other actors.
+/// </summary>
 internal sealed class LinksActor : UntypedActor, IWithTimers
 {
-    /// <summary>Between two greetings of a member while all are there and none has written anything, milliseconds.</summary>
+    /// <summary>
+    /// The heartbeat interval, in milliseconds, that applies while all members are reachable and voting and no member has written
+    /// new data.
+    /// </summary>
     private const int QuietHelloMs = 1000;
 
     private NodeContext _node;
-    private readonly ulong _newClusterId = (ulong)Random.Shared.NextInt64(1, long.MaxValue); // if this node founds the cluster
+    // This ID is used only if this node bootstraps the cluster.
+    private readonly ulong _newClusterId = (ulong)Random.Shared.NextInt64(1, long.MaxValue);
     private Formation _formation;
     private readonly ILoggingAdapter _log = Context.GetLogger();
     private readonly Dictionary<Address, int> _byAddress = [];
@@ -27,10 +34,12 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
     private LinkView _view;
     private long _greetedMs;
     private uint _greetedBack;
-    private IReadOnlyList<MemoryMark> _marks = []; // as they were when the others were greeted last
-    private Protocol.Hello?[] _hellos; // by member: its last
+    // These are the store watermarks that were sent with the previous heartbeat.
+    private IReadOnlyList<MemoryMark> _marks = [];
+    private Protocol.Hello?[] _hellos; // Holds the most recent heartbeat from each member, by member index.
     private LinksChanged? _last;
-    private bool _isHeard = true; // whether all actors of this node have heard the last: one that began anew has not
+    // False if the view must be published again because the local actors have discarded their copy.
+    private bool _isHeard = true;
     private bool _joined;
 
     public LinksActor(NodeContext node, StoreOpened store)
@@ -81,7 +90,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
                 break;
             case DiskChanged disk:
                 _formation.SetFull(disk.Full);
-                break; // the others hear it when they greet next
+                break; // The other members learn of the change from the next heartbeat response.
             case AdminRequest { Order: AdminOrder.Bootstrap }:
                 Sender.Tell(Bootstrap(), Self);
                 break;
@@ -123,7 +132,8 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         }
     }
 
-    // Who answered as a member of the epoch before has to answer again: it may not have adopted this one yet.
+    // A new epoch resets the reachability view, because a member that responded in the previous epoch may not have installed the
+    // new configuration yet.
     private void OnAdopted(RecordAdopted adopted)
     {
         var (before, formation) = (_node.Configuration, _formation);
@@ -133,7 +143,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         if (!isNext)
             return;
         _last = null;
-        _log.Info("F201 The cluster has changed: {0}", _node.Configuration);
+        _log.Info("F201 The cluster configuration has changed: {Configuration}", _node.Configuration);
         (_view, _hellos) = LookAnew();
         _greetedBack = 0;
         NameMembers();
@@ -165,8 +175,8 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         return formation;
     }
 
-    // What a greeting tells of memories is what finds a folder from the past (protocol.md section 7), so one that has grown is
-    // told with the next tick.
+    // Heartbeats carry the store watermarks, which stale-store detection depends on. A watermark that has advanced is therefore
+    // sent on the next tick, even if the cluster is otherwise idle.
     private void GreetIfDue()
     {
         var marks = _formation.Greet().Marks;
@@ -187,8 +197,9 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         _view.Asked(member, NowMs);
     }
 
-    // Who adopts an epoch first greets members that can't answer yet. When they can, they greet, and are greeted back at once.
-    // Once in an epoch, or two that do not reach each other would greet without end.
+    // Sends an immediate heartbeat to an unreachable member whose heartbeat has arrived, because the member may have only just
+    // installed the current epoch. This happens once per member and epoch, so that two members cannot trigger each other
+    // indefinitely.
     private void GreetBack(int member)
     {
         if (((_view.Reachable | _greetedBack) >> member & 1) != 0)
@@ -203,7 +214,8 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         _node.Peers[hello.From].Links.Tell(_node.EncodeForAll(_formation.OnHello(hello)), ActorRefs.NoSender);
     }
 
-    // Greetings tell who has not heard of a change yet.
+    // Handles a frame from a different epoch. A sender with an older epoch receives the local configuration, and a sender with a
+    // newer epoch is asked for its configuration.
     private void TellOrAsk(Frame frame)
     {
         if (Sender.IsNobody())
@@ -212,7 +224,8 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
             Codec.EpochOf(frame.Bytes.Span) < _node.Configuration.Epoch
                 ? new ConfigurationNews(_node.Record)
                 : new ConfigurationQuestion(_node.Configuration.Epoch, _node.Record.Revision);
-        Sender.Tell(_node.Encode(answer), Self); // nothing for another cluster's nodes
+        // The frame carries the cluster ID, so that nodes of another cluster ignore it.
+        Sender.Tell(_node.Encode(answer), Self);
     }
 
     private void OnFrame(Frame frame)
@@ -263,7 +276,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         {
             if ((deaf >> member & 1) == 0)
                 continue;
-            _log.Warning("F202 {0} does not answer though datagrams pass; the session with it begins anew.", _node.Name(member));
+            _log.Warning("F202 {Member} does not respond to heartbeats although its datagrams arrive. Resetting the session.", _node.Name(member));
             _ = UdpTransport.Manage(Context.System, new RenewSession(_node.Peers[member].Links.Path.Address));
         }
     }
@@ -272,7 +285,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
     {
         var why = _formation.TryBootstrap();
         return why is null
-            ? new AdminReply(true, "The cluster is founded with the members that are there; the others join when they come.")
+            ? new AdminReply(true, "The cluster was bootstrapped with the reachable members. The other members will join when they start.")
             : new AdminReply(false, why);
     }
 
@@ -281,7 +294,8 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         if (!_byAddress.TryGetValue(address, out var member) || member == _node.Self)
             return;
         _view.SetPassing(member, reachable);
-        _greetedMs = 0; // a first greeting may come before who is to read it
+        // Send another heartbeat on the next tick, because the first one may arrive before the receiving actor has started.
+        _greetedMs = 0;
         if (reachable)
             Greet(member);
     }
@@ -317,7 +331,7 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         _isHeard = true;
         if (now.State == NodeState.Voting && _last?.State is not NodeState.Voting)
         {
-            // The others need not wait for their next greeting to ask this node for its vote.
+            // Respond to the most recent heartbeats again, so that the other members learn immediately that this node can vote.
             foreach (var hello in _hellos)
                 if (hello is not null)
                     Answer(hello);
@@ -338,11 +352,11 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
         if (now.State != _last?.State)
         {
             if (now.State == NodeState.Voting)
-                _log.Info("F203 Part of cluster {0:x}, voting.", now.ClusterId);
+                _log.Info("F203 This node is a voting member of cluster {ClusterId:x}.", now.ClusterId);
             else if (now.State == NodeState.Joining)
-                _log.Info("F204 Founding member of cluster {0:x}.", now.ClusterId);
+                _log.Info("F204 This node is an initial member of cluster {ClusterId:x}.", now.ClusterId);
             else
-                _log.Warning("F205 {0}", now.WhyNotVoting);
+                _log.Warning("F205 {Reason}", now.WhyNotVoting);
         }
         var changed = (_last?.Reachable ?? 1u << _node.Self) ^ now.Reachable;
         for (var i = 0; i < _node.Peers.Count; i++)
@@ -351,14 +365,14 @@ internal sealed class LinksActor : UntypedActor, IWithTimers
                 continue;
             var votes = _node.Configuration.Votes;
             var reached = votes.Of(now.Usable);
-            var what = (now.Reachable >> i & 1) != 0 ? "can be reached" : "is silent";
-            _log.Info("F206 {0} {1}; {2} of {3} votes needed are in reach.", _node.Name(i), what, reached, votes.Quorum);
+            var what = (now.Reachable >> i & 1) != 0 ? "reachable" : "unreachable";
+            _log.Info("F206 {Member} is {Reachability}. Reachable votes: {ReachableVotes}, required: {RequiredVotes}.", _node.Name(i), what, reached, votes.Quorum);
         }
     }
 
-    // Only the founder may begin a cluster of Akka's, at the founding or when all nodes were started again from their disks: then
-    // it asks the others first, and only once it reaches a quorum of them, or an island would begin a second one (first-seed
-    // trap). Everybody else asks the others, for ever.
+    // Only the bootstrap node (member 0) may create a new Akka cluster, either during bootstrap or after all nodes have
+    // restarted. After a restart, the bootstrap node waits for a quorum and contacts the other members first, because an isolated
+    // first seed node would create a second cluster. All other nodes keep trying to join an existing cluster.
     private void JoinCluster(LinksChanged now)
     {
         if (_joined)

@@ -1,5 +1,5 @@
-// NodeActor.cs - /user/firecloud: starts the actors of one node under fixed names and keeps them for the life of the system.
-// (An actor that is stopped and started again under a name that peers address would miss messages: see architecture.md.)
+// The child actors have fixed names and live as long as the actor system. A child that was stopped and recreated under a name
+// that peers use would miss messages (see docs/architecture.md).
 using Akka.Actor;
 using Akka.Dispatch;
 using Akka.Event;
@@ -16,7 +16,9 @@ using Firecloud.Transport.Lanes;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>Supervises the actors of one node.</summary>
+/// <summary>
+/// Creates and supervises the actors of a node and routes local messages to them. The actor's path is <c>/user/firecloud</c>.
+/// </summary>
 internal sealed class NodeActor : UntypedActor
 {
     private readonly Action<NodeContext> _adopted;
@@ -30,10 +32,12 @@ internal sealed class NodeActor : UntypedActor
     private bool _leaves;
     private IActorRef _links = ActorRefs.Nobody;
 
-    /// <param name="node">What the node's actors share.</param>
-    /// <param name="store">The store, opened already: whoever starts a node hears at once when that can't be done.</param>
-    /// <param name="openAgain">Opens it anew once what was in it has been abandoned.</param>
-    /// <param name="adopted">Called when the cluster has decided anew of its members.</param>
+    /// <param name="node">The context that the node's actors share.</param>
+    /// <param name="store">
+    /// The open store. The caller opens the store so that a failure to open it is reported synchronously at startup.
+    /// </param>
+    /// <param name="openAgain">A function that opens a new store after a corrupt store has been abandoned.</param>
+    /// <param name="adopted">A callback that receives the new node context whenever a cluster configuration is installed.</param>
     public NodeActor(NodeContext node, IOpenStore store, Func<IOpenStore> openAgain, Action<NodeContext> adopted)
     {
         (_node, _adopted) = (node, adopted);
@@ -48,7 +52,8 @@ internal sealed class NodeActor : UntypedActor
         var provider = ((ExtendedActorSystem)system).Provider;
         var ways = FrameWays.Of(system);
         _events = Context.ActorOf(Props.Create(() => new NodeEventsActor(_node.Configuration, _node.Self)), "events");
-        // A disk may keep its reader waiting for longer than others wait for this node's signs of life.
+        // A disk-backed replica needs a mailbox for blocking actors, because a disk read can block the receive thread for longer
+        // than the other members' failure detection timeout.
         var ofReplica = _node.Settings.Storage.IsOnDisk ? BlockingActorMailbox.Id : Mailboxes.DefaultMailboxId;
         var replica = Context.ActorOf(
             Props.Create(() => new ReplicaActor(_node, _openStore)).WithDispatcher(FrameWays.Lane).WithMailbox(ofReplica),
@@ -72,7 +77,7 @@ internal sealed class NodeActor : UntypedActor
         _node.SetPeers(configuration => [.. configuration.Members.Select(PeerOf)]);
         _links = Context.ActorOf(Props.Create(() => new LinksActor(_node, _opened)), "links");
         if (_node.Configuration.Epoch > Configuration.FirstEpoch)
-            TellTransport(); // its settings are of the beginning
+            TellTransport(); // The transport's settings list only the initial members.
         ways.Open(replica);
         ways.Open(coordinator);
         ways.Open(clients);
@@ -89,7 +94,8 @@ internal sealed class NodeActor : UntypedActor
                 Frames(member, "watch")
             );
 
-        // Greetings go by Akka, so that they find out whether it still reads what comes: see LinkView.
+        // Heartbeats use regular Akka remoting instead of the fast path, so that they also detect an Akka association that has
+        // stopped delivering messages.
         IActorRef Remote(Protocol.Member member, string name)
         {
             var address = provider.DefaultAddress.WithHost(member.Host).WithPort(member.Port);
@@ -99,7 +105,7 @@ internal sealed class NodeActor : UntypedActor
         IActorRef Frames(Protocol.Member member, string name) => ways.To(Remote(member, name));
     }
 
-    // Requests of this node's own clients pass through here, so that they need no second name.
+    // Requests from in-process clients are also routed through this actor, so that the clients need only one actor reference.
     protected override void OnReceive(object message)
     {
         switch (message)
@@ -125,7 +131,7 @@ internal sealed class NodeActor : UntypedActor
                 Leave(removed.Record);
                 break;
             case StoreOpened when _node.Record.IsNewerThan(new ConfigurationRecord(_node.Settings.Configuration)):
-                // One that began anew knows nothing of what was decided.
+                // A recreated store is empty, so the replica must be sent the current cluster configuration.
                 _node.Peers[_node.Self].Replica.Tell(new ConfigurationNews(_node.Record), Self);
                 _links.Forward(message);
                 break;
@@ -164,7 +170,8 @@ internal sealed class NodeActor : UntypedActor
             new SetMembers([.. _node.Configuration.Members.Select(m => m == Protocol.Member.Nobody ? "" : $"{m}")])
         );
 
-    // The others do without it already. Where it goes on it would only be in their way.
+    // Shuts down a node that was removed from the cluster. The remaining members no longer use the node, and its traffic would
+    // only interfere with them.
     private void Leave(ConfigurationRecord record)
     {
         if (_leaves)
@@ -173,8 +180,8 @@ internal sealed class NodeActor : UntypedActor
         Context
             .GetLogger()
             .Error(
-                "F207 {0} is no member of this cluster any more; since {1}. The node stops. To bring the machine back: firecloud member add, and an "
-                    + "empty folder instead of {2}.",
+                "F207 {Member} is no longer a member of this cluster, so the node is shutting down. The current configuration is {Configuration}. To rejoin, run "
+                    + "'firecloud member add' and start the node with an empty data directory instead of {DataDirectory}.",
                 _node.Name(_node.Self),
                 record.Configuration,
                 _node.Settings.Storage.Folder
@@ -183,21 +190,22 @@ internal sealed class NodeActor : UntypedActor
         _ = CoordinatedShutdown.Get(Context.System).Run(NoMember.Instance);
     }
 
-    // A store that is damaged is abandoned: the replica begins anew with an empty one, and recovers from the others. Whatever
-    // else fails here is a bug: input is checked before it gets this far. A state machine that has thrown half way can't be
-    // trusted with another vote, so the node stops instead of restarting the actor.
+    // If the store is corrupt, the replica restarts with an empty store and recovers from the other members. Any other exception
+    // is a bug, because input is validated before it reaches a state machine. A state machine that threw partway through an
+    // update cannot safely vote again, so the node shuts down instead of restarting the actor.
     protected override SupervisorStrategy SupervisorStrategy() => new OneForOneStrategy(-1, -1, e =>
         {
             if (e is DamagedStoreException)
             {
                 Context
                     .GetLogger()
-                    .Error("F208 The store is damaged, so this node forgets it and recovers from the others: {0}", e.Message);
+                    .Error("F208 The store is corrupt. This node abandons the store and recovers from the other members: {Error}", e.Message);
                 return Directive.Restart;
             }
-            Context.GetLogger().Error(e, "F209 The node stops: {0}", e.Message);
+            Context.GetLogger().Error(e, "F209 The node is shutting down after an unexpected error: {Error}", e.Message);
             Environment.ExitCode = BrokenInvariant.Instance.ExitCode;
-            // The others shall not wait for a node whose actors are gone while its system ends.
+            // Stop the transport immediately, so that the other members do not wait for this node while its actor system shuts
+            // down.
             _ = UdpTransport.Manage(Context.System, new Crash());
             _ = CoordinatedShutdown.Get(Context.System).Run(BrokenInvariant.Instance);
             return Directive.Stop;

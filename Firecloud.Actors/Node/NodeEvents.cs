@@ -1,4 +1,4 @@
-// NodeEvents.cs - the events that a node publishes on the EventStream of its ActorSystem (docs/how-to/node-events.md).
+// This file defines the events that a node publishes on the EventStream of its actor system. See docs/how-to/node-events.md.
 namespace Firecloud.Actors.Node;
 
 /// <summary>A change in the local node's view of the cluster, published on the EventStream of the node's ActorSystem.</summary>
@@ -8,44 +8,48 @@ namespace Firecloud.Actors.Node;
 /// </remarks>
 public interface INodeEvent;
 
-/// <summary>The node has installed the membership of a new epoch.</summary>
+/// <summary>Indicates that the node has installed the membership of a new epoch.</summary>
 /// <param name="Epoch">The epoch, which increases with each step of a membership change, a forced recovery and a restore.</param>
 /// <param name="Votes">The votes of each member, by its <c>host:port</c> address.</param>
 public sealed record MembershipChanged(uint Epoch, IReadOnlyDictionary<string, int> Votes) : INodeEvent;
 
-/// <summary>Another member has started responding to this node, directly or through relays.</summary>
+/// <summary>Indicates that another member has started responding to this node, directly or through relays.</summary>
 /// <param name="Address">The member's <c>host:port</c> address.</param>
 public sealed record MemberReachable(string Address) : INodeEvent;
 
-/// <summary>A member that was reachable has stopped responding, was removed, or has not responded in a new epoch yet.</summary>
+/// <summary>
+/// Indicates that a previously reachable member has stopped responding, was removed, or has not yet responded in a new epoch.
+/// </summary>
 /// <param name="Address">The member's <c>host:port</c> address.</param>
 public sealed record MemberUnreachable(string Address) : INodeEvent;
 
-/// <summary>The number of votes that this node can reach, or the number that it needs, has changed.</summary>
-/// <param name="VotesReachable">The votes of all reachable voting members, including this node if it votes.</param>
-/// <param name="VotesNeeded">The votes that make a quorum.</param>
+/// <summary>Indicates that the number of reachable votes or the quorum size has changed.</summary>
+/// <param name="VotesReachable">The total votes of all reachable voting members, including this node if it can vote.</param>
+/// <param name="VotesNeeded">The number of votes required for a quorum.</param>
 public sealed record QuorumChanged(int VotesReachable, int VotesNeeded) : INodeEvent
 {
     /// <summary>True if enough votes are reachable to serve requests.</summary>
     public bool HasQuorum => VotesReachable >= VotesNeeded;
 }
 
-/// <summary>This node has started or stopped voting, or its reason for not voting has changed.</summary>
-/// <param name="State">The new state.</param>
+/// <summary>Indicates that this node has started or stopped voting, or that its reason for not voting has changed.</summary>
+/// <param name="State">The new voting state of the node.</param>
 public sealed record VotingStateChanged(VotingState State) : INodeEvent;
 
-/// <summary>The set of shards that this node owns has changed.</summary>
+/// <summary>Indicates that the set of shards that this node owns has changed.</summary>
 /// <remarks>A deposed owner learns of its successor with a delay, so two nodes may report the same shard.</remarks>
 /// <param name="OwnedShards">All shards that the node owns now, in ascending order.</param>
 public sealed record ShardOwnershipChanged(IReadOnlyList<int> OwnedShards) : INodeEvent;
 
-/// <summary>Whether a node votes, and if not, why.</summary>
+/// <summary>Specifies whether a node can vote and, if not, the reason.</summary>
 public enum VotingState
 {
-    /// <summary>The node waits for the cluster to form, or for the other members to confirm that its store is current.</summary>
+    /// <summary>
+    /// The node is waiting for the cluster to bootstrap, or for the other members to confirm that its store is current.
+    /// </summary>
     Waiting,
 
-    /// <summary>The node votes.</summary>
+    /// <summary>The node participates in quorums.</summary>
     Voting,
 
     /// <summary>The node has lost its state and does not vote until it has copied the state of the other members.</summary>

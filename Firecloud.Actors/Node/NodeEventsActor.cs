@@ -83,7 +83,7 @@ internal sealed class NodeEventsActor : UntypedActor
 
     private void OnLinks(LinksChanged links)
     {
-        // The bit masks of an earlier epoch may refer to other members.
+        // Ignore a view from another epoch, because its bit masks may refer to different members.
         if (links.Epoch != _configuration.Epoch)
             return;
         PublishIfChanged(ref _state, new VotingStateChanged(ToVotingState(links.State)));

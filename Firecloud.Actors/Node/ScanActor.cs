@@ -1,6 +1,6 @@
-// ScanActor.cs - /user/firecloud/scans: answers those who read all keys (backup, export). It hands the replica one question at a
-// time, however many read at once, so that a vote waits for one page at most; and turns pages into bytes beside the replica's
-// thread.
+// Scan requests come from operations that read all keys, such as backup and export. This actor passes one request at a time to
+// the replica, so that a vote is delayed by at most one page read. The actor also encodes the pages, which keeps that work off
+// the replica's thread.
 using Akka.Actor;
 using Firecloud.Actors.Shared;
 using Firecloud.Protocol;
@@ -10,13 +10,15 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Node;
 
-/// <summary>A queue of questions for pages before the replica.</summary>
+/// <summary>Queues scan requests and passes them to the local replica one at a time.</summary>
 internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedActor
 {
     private const int MaxWaiting = 64;
-    private const int PatienceMs = 5000; // a replica whose store failed or began anew answers nothing
+    // A timeout is needed because a replica never responds if its store has failed or was recreated.
+    private const int PatienceMs = 5000;
 
-    private readonly Queue<(IActorRef Asker, ScanQuestion Question)> _waiting = new(); // the first one is at the replica
+    // The replica is processing the request at the head of the queue.
+    private readonly Queue<(IActorRef Asker, ScanQuestion Question)> _waiting = new();
     private NodeContext _node = node;
     private ulong _ticket;
     private long _askedMs;
@@ -31,7 +33,8 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
             case RecordAdopted adopted:
                 _node = _node.Next(adopted.Record);
                 break;
-            // By the own number: a page that was read before the question came must not answer it.
+            // Match on the locally generated nonce, so that a page read before a request arrived is never used as the response to
+            // that request.
             case ScanAnswer page when page.Nonce == _ticket && _waiting.Count > 0:
                 Answer(page with { Nonce = _waiting.Peek().Question.Nonce });
                 break;
@@ -55,9 +58,9 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
         }
         var why =
             question.Epoch != _node.Configuration.Epoch
-                ? $"{_node.Name(_node.Self)} is at epoch {_node.Configuration.Epoch} of the configuration, the question is of epoch {question.Epoch}. Begin anew."
+                ? $"{_node.Name(_node.Self)} is at configuration epoch {_node.Configuration.Epoch}, but the scan request is for epoch {question.Epoch}. Restart the scan."
             : _waiting.Count >= MaxWaiting
-                ? $"{_node.Name(_node.Self)} has {MaxWaiting} questions for pages to answer, which is the limit. Take fewer backups at a time."
+                ? $"{_node.Name(_node.Self)} has reached the limit of {MaxWaiting} queued scan requests. Run fewer backups concurrently."
             : null;
         if (why is not null)
         {
@@ -68,7 +71,7 @@ internal sealed class ScanActor(NodeContext node, IActorRef replica) : UntypedAc
         if (_waiting.Count == 1)
             Ask();
         else if (_node.Time.MonotonicMs() - _askedMs > PatienceMs)
-            Answer(new AdminReply(false, $"The store of {_node.Name(_node.Self)} does not answer; see its status."));
+            Answer(new AdminReply(false, $"The store of {_node.Name(_node.Self)} is not responding. Check the status of that node."));
     }
 
     private void Answer(object answer)

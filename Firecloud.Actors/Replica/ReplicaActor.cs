@@ -1,8 +1,8 @@
-// ReplicaActor.cs - drives Protocol/Replica: frames in, frames out, and the sync between them. What has to wait for the sync, and
-// who is answered at all, that class decides.
+// This actor hosts the replica state machine. The actor decodes frames, syncs the store and sends the responses. The state
+// machine decides which requests receive a response and which responses must wait for a sync.
 //
-// The store decides over the actor: a damaged one is abandoned and the actor begins anew with an empty one (NodeActor restarts
-// it); after a failed sync nothing is answered any more.
+// If the store is corrupt, the supervisor restarts this actor with an empty store. After a failed sync, the actor stops
+// responding to requests.
 using System.Diagnostics;
 using System.Runtime.ExceptionServices;
 using Akka.Actor;
@@ -17,14 +17,15 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Replica;
 
-/// <summary>Stores and votes for one member.</summary>
+/// <summary>Hosts the replica of the local member, which stores records and votes on proposals.</summary>
 internal sealed class ReplicaActor : UntypedActor, IWithTimers
 {
     private const int BusyCompareMs = 60;
     private const int LookAtDiskMs = 200;
     private const int LooksPerSize = 10;
     private const int TickMs = 20;
-    private const int IdleTickMs = 125; // half of what looks for expired values wait, and of a look at the disk
+    // This is about half the interval between expiration checks and between disk space checks.
+    private const int IdleTickMs = 125;
 
     private readonly IOpenStore _store;
     private readonly Protocol.Replica _replica;
@@ -102,10 +103,11 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         {
             Fail(failure);
         }
-        // A damaged store's exception goes on to the supervisor.
+        // An exception that reports a corrupt store is not caught here, so that the supervisor can restart the replica.
     }
 
-    // Promises are held in memory, and a flush only begins a sync. So gets at an owner wake no further thread.
+    // Confirm requests only read promises, which are cached in memory, and a flush only starts a sync. Both can run inline, so
+    // that a read at the shard owner needs no thread switch.
     private static bool NeedsNoDisk(object message) =>
         message switch
         {
@@ -144,9 +146,10 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
                 _replica.Learn(news.Record);
                 break;
             case MemoryOutdated outdated:
-                // As one that lost its end: it has forgotten promises.
+                // A stale store is treated as corrupt, because it has lost promises in the same way as a store with a truncated
+                // log.
                 if (outdated.Memory == _store.Identity.Id)
-                    throw new DamagedStoreException($"{_node.Settings.Storage.Folder} can't be trusted. {outdated.Reason}");
+                    throw new DamagedStoreException($"The store in {_node.Settings.Storage.Folder} is stale and cannot be trusted. {outdated.Reason}");
                 return;
             case Tick:
                 OnTick();
@@ -171,12 +174,12 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
-    // Never retried as if it had worked: what was written may be lost, so this node may not vote on. What waits rests on it, and
-    // is never sent.
+    // A failed write or sync is never retried, because the written data may be lost. The node stops voting, and responses that
+    // were waiting for the sync are never sent.
     private void Fail(StoreFailedException failure)
     {
         _failed = true;
-        _log.Error(failure, "F210 This node does not vote any more: {0}", failure.Message);
+        _log.Error(failure, "F210 This node has stopped voting because its store failed: {Error}", failure.Message);
         _parent.Tell(new StoreFailed(failure.Message), Self);
     }
 
@@ -197,12 +200,12 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             _parent.Tell(new DiskChanged(room.IsFull), Self);
             if (room.IsFull)
                 _log.Warning(
-                    "F211 The disk of {0} is full ({1} bytes free): it takes no new values.",
+                    "F211 The disk that holds {DataDirectory} is full ({FreeBytes} bytes free). The node does not accept new values.",
                     storage.Folder,
                     room.FreeBytes
                 );
             else
-                _log.Info("F212 The disk of {0} has room again ({1} bytes free).", storage.Folder, room.FreeBytes);
+                _log.Info("F212 The disk that holds {DataDirectory} is no longer full ({FreeBytes} bytes free).", storage.Folder, room.FreeBytes);
         }
         _replica.Room = room;
         if (_looks++ % LooksPerSize == 0)
@@ -230,7 +233,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private void OnLinks(LinksChanged links)
     {
         if (links.Memory != _store.Identity.Id || links.Epoch != _replica.Epoch)
-            return; // news of a memory that was abandoned, or of who was member before
+            return; // Ignore a view that refers to an abandoned store or to a different epoch.
         _whyNotVoting = links.WhyNotVoting;
         var view = new ReplicaView(links.State, links.Reachable, links.Voting, links.Full)
         {
@@ -238,7 +241,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             Founders = links.Founders,
         };
         _replica.SetView(view, NowMs);
-        _pace.IsBusy = true; // who is back is compared with at once
+        // Tick quickly, so that anti-entropy starts immediately with a member that has become reachable.
+        _pace.IsBusy = true;
     }
 
     private void OnTick()
@@ -249,7 +253,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         _replica.OnTick(now, _node.Time.UnixMs());
         if (_replica.Votes)
             Report(_replica.CatchUp);
-        // Everything else that waits for a tick has a pause of its own that is longer than that of an idle one.
+        // All other periodic work has an interval longer than the idle tick, so it does not need fast ticks.
         _pace.IsBusy = !_replica.Votes || _replica.CatchUp.Behind > 0 || _replica.OwesState;
     }
 
@@ -262,8 +266,8 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             return;
         _divergentSaid = catchUp.Divergent;
         _log.Error(
-            "F213 DIVERGENCE: the key {0} has one version and two values on two members. This must never happen; keep the logs, compare "
-                + "the key on every node and report it. {1} so far.",
+            "F213 DIVERGENCE: two members store different values for the same version of key {Key}. This indicates a bug. Keep the logs, compare "
+                + "the key on every node, and report the problem. Divergences detected so far: {DivergenceCount}.",
             catchUp.LastDivergent,
             catchUp.Divergent
         );
@@ -280,15 +284,15 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private AdminReply Force()
     {
         if (_failed)
-            return new AdminReply(false, "The store has failed; start the node again once its disk is well.");
+            return new AdminReply(false, "The store has failed. Repair the disk and restart the node.");
         if (_replica.Recovery is not { } recovery)
-            return new AdminReply(false, "This node does not recover; nothing was done.");
+            return new AdminReply(false, "This node is not recovering. Nothing was changed.");
         _replica.ForceRecovery();
         return new AdminReply(
             true,
-            $"The node goes on with the memory of {_node.Configuration.Votes.Of(recovery.Answering)} votes, "
-                + $"{_node.Configuration.Votes.Quorum} would be needed. Whatever only the missing members knew may be lost, also later "
-                + $"changes of the members: these are {MemberChange.Members(_node.Configuration)}."
+            $"Recovery continues with the state of members that hold {_node.Configuration.Votes.Of(recovery.Answering)} votes, although a quorum requires "
+                + $"{_node.Configuration.Votes.Quorum}. Data that only the missing members stored may be lost, including later "
+                + $"membership changes. The members are now {MemberChange.Members(_node.Configuration)}."
         );
     }
 
@@ -298,7 +302,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         var output = _replica.Flush();
         foreach (var each in output.AtOnce)
         {
-            // What follows is of its epoch.
+            // Switch the context first, because the following messages must be encoded with the new epoch.
             if (each.Message is ConfigurationAdopted adopted)
                 _node = _node.Next(adopted.Record);
             Send(Addressed(each));
@@ -319,11 +323,12 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             messages.ForEach(Send);
             _replica.OnSynced();
             if (_replica.HasOutput)
-                OnFlush(); // what it says of a new epoch comes before anything else
+                // Flush synchronously, so that the notification of a new epoch is sent before any other message is processed.
+                OnFlush();
             return;
         }
         var (store, self, begin) = (_store, Self, Stopwatch.GetTimestamp());
-        // What waited goes out from the thread that synced: one step between threads less on the way of every write.
+        // Send the waiting responses directly from the sync thread, which saves one thread switch on every write.
         _ = sync.AsTask()
             .ContinueWith(
                 done =>
@@ -346,16 +351,16 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
     private void OnSynced(Synced synced)
     {
         if (synced.Store != _store)
-            return; // abandoned since
+            return; // The store was abandoned after the sync started.
         if (synced.Failure is not null)
             ExceptionDispatchInfo.Throw(synced.Failure);
         if (_slowSyncs.Note(synced.TookMs, NowMs) is { } words)
-            _log.Warning("F214 {0}", words);
+            _log.Warning("F214 {Warning}", words);
         _replica.OnSynced();
         OnFlush();
     }
 
-    // What stays in the process is not encoded.
+    // Resolves the recipient of an outgoing message. Only messages for other members are encoded.
     private (IActorRef To, object Message) Addressed(in ReplicaMessage said) =>
         said.To switch
         {
@@ -372,7 +377,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
         switch (news)
         {
             case MemoryRecovered recovered:
-                _log.Info("F215 Recovered {0} records as life {1}.", recovered.Records, recovered.Life);
+                _log.Info("F215 Recovery is complete: {RecordCount} records recovered, incarnation {Incarnation}.", recovered.Records, recovered.Life);
                 return (_parent, new Recovered(null));
             case ConfigurationAdopted adopted:
                 object told = _replica.IsMember
@@ -382,7 +387,7 @@ internal sealed class ReplicaActor : UntypedActor, IWithTimers
             case ScanRead scan:
                 object answer = scan.Page is { } page
                     ? page
-                    : new AdminReply(false, $"{_node.Name(_node.Self)} does not vote. {_whyNotVoting}");
+                    : new AdminReply(false, $"{_node.Name(_node.Self)} cannot serve the scan because it is not voting. {_whyNotVoting}");
                 return ((IActorRef)scan.Asker, answer);
             default:
                 return (_parent, news);

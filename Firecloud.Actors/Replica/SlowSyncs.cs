@@ -3,29 +3,31 @@ using System.Globalization;
 namespace Firecloud.Actors.Replica;
 
 /// <summary>
-/// What to say of a disk that takes long to sync: writes wait for it, and whoever looks for the reason of slow answers should
-/// find it in the log.
+/// Produces rate-limited warnings about slow disk syncs. Writes wait for the sync, so the warning helps operators find the cause
+/// of high latency.
 /// </summary>
 internal sealed class SlowSyncs
 {
     /// <summary>
-    /// A sync of so many ms or more is slow: hundreds of times what a healthy disk takes, and a good part of what clients wait
-    /// for an answer.
+    /// The duration, in milliseconds, from which a sync counts as slow. The value is hundreds of times the sync latency of a
+    /// healthy disk and a significant part of a client's timeout.
     /// </summary>
     public const long SlowMs = 100;
 
-    /// <summary>It is said this often at most, ms.</summary>
+    /// <summary>The minimum interval between two warnings, in milliseconds.</summary>
     public const long SaidEveryMs = 10_000;
 
     private long? _saidMs;
     private int _count;
     private long _longestMs;
 
-    /// <summary>Notes how long a sync took.</summary>
-    /// <param name="tookMs">Milliseconds.</param>
-    /// <param name="nowMs">Of a clock that only goes forward.</param>
-    /// <returns>What to log; null where there is nothing, or something was said a short while ago: the next words count
-    /// it.</returns>
+    /// <summary>Records the duration of a sync and returns a warning if one is due.</summary>
+    /// <param name="tookMs">The duration of the sync, in milliseconds.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    /// <returns>
+    /// The warning to log, or null if the sync was fast or a warning was logged recently. Suppressed slow syncs are counted in
+    /// the next warning.
+    /// </returns>
     public string? Note(long tookMs, long nowMs)
     {
         if (tookMs < SlowMs)
@@ -36,7 +38,7 @@ internal sealed class SlowSyncs
             return null;
         var words = string.Create(
             CultureInfo.InvariantCulture,
-            $"The disk is slow: {_count} syncs since this was said last took {SlowMs} ms or more, the longest {_longestMs} ms. Every write waits for them. Look for what else uses the disk."
+            $"The disk is slow: {_count} syncs took {SlowMs} ms or more since the last warning, and the longest took {_longestMs} ms. Every write waits for a sync. Check whether other processes are using the disk."
         );
         (_saidMs, _count, _longestMs) = (nowMs, 0, 0);
         return words;

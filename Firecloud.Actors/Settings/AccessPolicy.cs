@@ -9,7 +9,7 @@ internal enum AccessLevel
     /// <summary>Allows only health probes and authentication.</summary>
     None,
 
-    /// <summary>Allows the status, the metrics and the web page over HTTP.</summary>
+    /// <summary>Allows access to the status, the metrics and the web page over HTTP.</summary>
     Status,
 
     /// <summary>Allows reading, scanning and watching keys.</summary>
@@ -31,10 +31,10 @@ internal enum AccessDecision
     /// <summary>The action requires a credential, and the client has not presented one.</summary>
     Unauthenticated,
 
-    /// <summary>The principal's level is too low.</summary>
+    /// <summary>The principal's access level is lower than the action requires.</summary>
     Forbidden,
 
-    /// <summary>The key is outside the principal's prefixes.</summary>
+    /// <summary>The key does not start with any of the prefixes that the principal may access.</summary>
     KeyForbidden,
 }
 

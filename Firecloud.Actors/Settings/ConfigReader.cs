@@ -4,9 +4,11 @@ using Firecloud.Transport;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>Reads HOCON values with their limits: an error names the key, the value, the limit and the remedy.</summary>
-/// <param name="config">The section, defaults included.</param>
-/// <param name="path">The section's own path, for messages.</param>
+/// <summary>
+/// Reads and validates HOCON settings. Each error message names the setting, its value, the allowed range and the remedy.
+/// </summary>
+/// <param name="config">The configuration section, including its defaults.</param>
+/// <param name="path">The full path of the section, which is used in error messages.</param>
 internal sealed class ConfigReader(Config config, string path)
 {
     private const long MiB = 1 << 20;
@@ -18,7 +20,7 @@ internal sealed class ConfigReader(Config config, string path)
 
     public int Int(string key, long least, long most) => (int)Checked(key, () => config.GetLong(key), least, most, "");
 
-    /// <summary>Where a server listens; null for an empty text.</summary>
+    /// <summary>Reads a listen address, or returns null if the setting is an empty string.</summary>
     public ListenAddress? Listen(string key)
     {
         var text = Text(key);
@@ -28,7 +30,7 @@ internal sealed class ConfigReader(Config config, string path)
             ?? throw Wrong(
                 key,
                 text,
-                "not an address; write host:port, port 0 to 65535 (0: any that is free), for example 127.0.0.1:7379."
+                "not a valid address. Use host:port with a port from 0 to 65535 (0 selects any free port), for example 127.0.0.1:7379."
             );
     }
 
@@ -38,24 +40,27 @@ internal sealed class ConfigReader(Config config, string path)
     public int Bytes(string key, long least, long most) =>
         (int)Checked(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), least, most, " B");
 
-    /// <summary>A size that may be more than 2 GiB.</summary>
+    /// <summary>Reads a size in bytes that may exceed 2 GiB.</summary>
     public long LongBytes(string key, long least, long most) =>
         Checked(key, () => config.GetByteSize(key) ?? throw new FormatException("no size"), least, most, " B");
 
-    /// <summary>A bound of memory, at least 1 MiB; 0 is an eighth of what the runtime may use.</summary>
-    /// <param name="key">The setting.</param>
-    /// <param name="most">Most bytes that 0 can be.</param>
+    /// <summary>
+    /// Reads a memory limit in bytes. The value must be at least 1 MiB, or 0 to use one eighth of the memory that is available to
+    /// the runtime.
+    /// </summary>
+    /// <param name="key">The name of the setting, relative to the section.</param>
+    /// <param name="most">The upper bound, in bytes, for the limit that is calculated when the setting is 0.</param>
     public long MemoryBytes(string key, long most) =>
         LongBytes(key, 0, TiB) switch
         {
             0 => AvailableMemory.Share(most, part: 8),
-            < MiB and var few => throw Wrong(key, $"{few} B", $"too small; 0 for the default, or {MiB} B to {TiB} B."),
+            < MiB and var few => throw Wrong(key, $"{few} B", $"too small. Use 0 for the default, or a size from {MiB} B to {TiB} B."),
             var bytes => bytes,
         };
 
     public bool OnOff(string key) => Read(key, () => config.GetBoolean(key), "on or off");
 
-    public string Text(string key) => Read(key, () => config.GetString(key), "a text");
+    public string Text(string key) => Read(key, () => config.GetString(key), "a string");
 
     public IList<string> Texts(string key) => SettingTypes.Strings(config, key);
 
@@ -65,11 +70,11 @@ internal sealed class ConfigReader(Config config, string path)
                 .Select(text =>
                     int.TryParse(text, CultureInfo.InvariantCulture, out var value)
                         ? value
-                        : throw Wrong(key, text, "not a whole number; give a list like [2, 1, 1, 1].")
+                        : throw Wrong(key, text, "not an integer. Use a list of integers, for example [2, 1, 1, 1].")
                 ),
         ];
 
-    /// <summary>An error that names a key and its value.</summary>
+    /// <summary>Creates an exception whose message names an invalid setting, its value and the remedy.</summary>
     public ConfigurationException Wrong(string key, string value, string whatToDo) => new($"{Name(key)} = {value}: {whatToDo}");
 
     private long Checked(string key, Func<long> read, long least, long most, string unit)
@@ -80,7 +85,7 @@ internal sealed class ConfigReader(Config config, string path)
         throw Wrong(
             key,
             value.ToString(CultureInfo.InvariantCulture) + unit,
-            $"out of range; {least}{unit} to {most}{unit} are allowed."
+            $"out of range. The allowed range is {least}{unit} to {most}{unit}."
         );
     }
 
@@ -92,7 +97,7 @@ internal sealed class ConfigReader(Config config, string path)
         }
         catch (Exception e) when (e is not ConfigurationException)
         {
-            throw Wrong(key, config.GetString(key, "(missing)") ?? "null", $"can't be read; give {expected}.");
+            throw Wrong(key, config.GetString(key, "(missing)") ?? "null", $"cannot be parsed. Expected {expected}.");
         }
     }
 }

@@ -5,7 +5,10 @@ using Firecloud.Transport;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>Where a server listens (TCP), as a setting has it: host:port, or *:port for every address of the machine.</summary>
+/// <summary>
+/// Represents the TCP address on which a server listens. The format is <c>host:port</c>, or <c>*:port</c> for all local
+/// addresses.
+/// </summary>
 public sealed class ListenAddress
 {
     private readonly string _key;
@@ -14,20 +17,20 @@ public sealed class ListenAddress
     private ListenAddress(string key, string text, string host, int port) =>
         (_key, Text, _host, Port) = (key, text, host.Trim('[', ']'), port);
 
-    /// <summary>As it was written.</summary>
+    /// <summary>Gets the address as it was written in the configuration.</summary>
     public string Text { get; }
 
-    /// <summary>0: any that is free.</summary>
+    /// <summary>Gets the TCP port. The value 0 selects any free port.</summary>
     public int Port { get; }
 
-    /// <returns>Null for what is no address.</returns>
+    /// <returns>The parsed address, or null if the text is not a valid address.</returns>
     internal static ListenAddress? TryRead(string key, string text) =>
         HostPort.WhyNone(text, out var host, out var port, leastPort: 0) is null
             ? new ListenAddress(key, text, host, port)
             : null;
 
-    /// <summary>Where to listen.</summary>
-    /// <exception cref="ConfigurationException">The host has no address.</exception>
+    /// <summary>Resolves the host name and returns the endpoint to bind to.</summary>
+    /// <exception cref="ConfigurationException">The host name cannot be resolved.</exception>
     public async Task<IPEndPoint> ResolveAsync()
     {
         if (_host == "*")
@@ -42,7 +45,7 @@ public sealed class ListenAddress
         catch (SocketException e)
         {
             throw new ConfigurationException(
-                $"{_key} = {Text}: {_host} has no address ({e.Message}); give an IP address, or * for all.",
+                $"{_key} = {Text}: the host name {_host} cannot be resolved ({e.Message}). Use an IP address, or * for all local addresses.",
                 e
             );
         }

@@ -1,14 +1,14 @@
 namespace Firecloud.Actors.Settings;
 
-/// <summary>How a node writes its log.</summary>
+/// <summary>Specifies the format of a node's log output.</summary>
 public enum LogFormat
 {
-    /// <summary>For systemd's journal where systemd started the node, else text.</summary>
+    /// <summary>Uses the systemd journal format if systemd started the node, and plain text otherwise.</summary>
     Auto,
 
-    /// <summary>For people.</summary>
+    /// <summary>Writes human-readable plain text.</summary>
     Text,
 
-    /// <summary>An object on each line.</summary>
+    /// <summary>Writes one JSON object per line.</summary>
     Json,
 }

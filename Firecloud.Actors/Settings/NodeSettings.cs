@@ -7,7 +7,7 @@ using Firecloud.Transport;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>One node's settings, read and checked once at start.</summary>
+/// <summary>Contains the settings of a node, which are read and validated once at startup.</summary>
 public sealed class NodeSettings
 {
     private NodeSettings(ConfigReader reader, bool hasSecret)
@@ -16,9 +16,9 @@ public sealed class NodeSettings
         var members = Configuration.Members.Count;
         Self = reader.Int("node", -1, Votes.MaxMembers - 1);
         if (Self < 0)
-            throw reader.Wrong("node", "-1", $"not set; say which member this node is, 0 to {members - 1}.");
+            throw reader.Wrong("node", "-1", $"not set. Specify this node's index in the member list, from 0 to {members - 1}.");
         if (Self >= members)
-            throw reader.Wrong("node", $"{Self}", $"there are {members} members; 0 to {members - 1} are allowed.");
+            throw reader.Wrong("node", $"{Self}", $"out of range. There are {members} members, so the allowed range is 0 to {members - 1}.");
         Storage = new StorageSettings(reader.Section("storage"), Self, Address);
         Limits = new SizeLimits(reader.Bytes("limits.key", 1, 65536), reader.Bytes("limits.value", 1, 8 << 20));
         RequestTimeoutMs = reader.Milliseconds("request-timeout", 10, 600_000);
@@ -53,7 +53,7 @@ public sealed class NodeSettings
             "auto" => LogFormat.Auto,
             "text" => LogFormat.Text,
             "json" => LogFormat.Json,
-            var other => throw reader.Wrong("log-format", other, "write auto, text or json."),
+            var other => throw reader.Wrong("log-format", other, "must be auto, text or json."),
         };
         Resp = new RespSettings(reader.Section("resp"));
         Http = reader.Listen("http.listen");
@@ -70,81 +70,90 @@ public sealed class NodeSettings
         Access = new AccessPolicy(anonymous, Kv739, hasSecret, Resp);
     }
 
-    /// <summary>Members, votes, shards.</summary>
+    /// <summary>
+    /// Gets the initial cluster configuration, which defines the members, their votes and the number of shards.
+    /// </summary>
     public Configuration Configuration { get; }
 
-    /// <summary>Which member this node is.</summary>
+    /// <summary>Gets the index of this node in the member list.</summary>
     public int Self { get; }
 
-    /// <summary>Where records are kept.</summary>
+    /// <summary>Gets the storage settings.</summary>
     public StorageSettings Storage { get; }
 
-    /// <summary>Longest key and value.</summary>
+    /// <summary>Gets the maximum sizes of keys and values.</summary>
     public SizeLimits Limits { get; }
 
-    /// <summary>Time for a request whose caller names none, in milliseconds.</summary>
+    /// <summary>Gets the timeout, in milliseconds, for requests that do not specify their own.</summary>
     public int RequestTimeoutMs { get; }
 
-    /// <summary>Bounds of the gateway.</summary>
+    /// <summary>Gets the resource limits and timeouts of the gateway.</summary>
     public GatewayLimits Gateway { get; }
 
-    /// <summary>Bounds of the coordinator.</summary>
+    /// <summary>Gets the resource limits and timeouts of the coordinator.</summary>
     public ProposerLimits Proposer { get; }
 
-    /// <summary>Milliseconds between two looks at time-outs.</summary>
+    /// <summary>Gets the interval at which the coordinator checks for timeouts, in milliseconds.</summary>
     public int TickMs { get; }
 
-    /// <summary>Milliseconds between two announcements.</summary>
+    /// <summary>Gets the interval at which the coordinator announces the shards that it owns, in milliseconds.</summary>
     public int AnnounceMs { get; }
 
-    /// <summary>Gateways whose order is remembered.</summary>
+    /// <summary>Gets the maximum number of gateways for which the coordinator tracks request order.</summary>
     public int MaxGateways { get; }
 
-    /// <summary>About how many bytes are packed into one frame.</summary>
+    /// <summary>Gets the approximate number of bytes that are batched into one frame.</summary>
     public int FrameSize { get; }
 
-    /// <summary>Milliseconds between two comparisons with another replica that found nothing.</summary>
+    /// <summary>Gets the interval between anti-entropy rounds while no differences are found, in milliseconds.</summary>
     public int CompareMs { get; }
 
-    /// <summary>Milliseconds between two greetings.</summary>
+    /// <summary>Gets the interval between heartbeats, in milliseconds.</summary>
     public int HelloMs { get; }
 
     /// <summary>
-    /// Milliseconds without an answer to a greeting after which a session begins anew though datagrams pass: at least three
-    /// greetings.
+    /// Gets the time, in milliseconds, without a heartbeat response after which a session is reset even though datagrams still
+    /// arrive. The time is at least three heartbeat intervals.
     /// </summary>
     public int DeafAfterMs => Math.Max(2000, 3 * HelloMs);
 
-    /// <summary>Answer kv739 datagrams; null: where nobody needs a secret or a password.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the node serves the kv739 text protocol. Null enables the protocol only if no secret or
+    /// login is required.
+    /// </summary>
     public bool? Kv739 { get; }
 
-    /// <summary>kv739 ids remembered.</summary>
+    /// <summary>Gets the maximum number of kv739 request IDs that are retained for deduplication.</summary>
     public int Kv739MaxIds { get; }
 
-    /// <summary>Join Akka.Cluster.</summary>
+    /// <summary>Gets a value indicating whether the node joins Akka.Cluster.</summary>
     public bool JoinsCluster { get; }
 
-    /// <summary>The form of the log's lines.</summary>
+    /// <summary>Gets the format of the log output.</summary>
     public LogFormat LogFormat { get; }
 
-    /// <summary>The Redis protocol.</summary>
+    /// <summary>Gets the settings of the Redis protocol (RESP) listener.</summary>
     public RespSettings Resp { get; }
 
-    /// <summary>Where the page, metrics and health are served; null: nowhere.</summary>
+    /// <summary>
+    /// Gets the address of the HTTP listener for the status page, metrics and health checks, or null if the listener is disabled.
+    /// </summary>
     public ListenAddress? Http { get; }
 
-    /// <summary>The authorization policy of all listeners.</summary>
+    /// <summary>Gets the authorization policy that all listeners use.</summary>
     internal AccessPolicy Access { get; }
 
-    /// <summary>The address of this node's own UDP socket.</summary>
+    /// <summary>Gets the address of this node's UDP socket.</summary>
     public Member Address => Configuration.Members[Self];
 
-    /// <summary>Every default, as in reference.conf.</summary>
+    /// <summary>Gets the default settings from reference.conf.</summary>
     public static Config Reference { get; } = ConfigurationFactory.FromResource<NodeSettings>("Firecloud.Actors.reference.conf");
 
-    /// <summary>Reads and checks the section <c>firecloud</c>.</summary>
-    /// <param name="config">A user's configuration; the defaults are added here.</param>
-    /// <exception cref="ConfigurationException">A value can't work; the message names key, value, limit and remedy.</exception>
+    /// <summary>Reads and validates the <c>firecloud</c> configuration section.</summary>
+    /// <param name="config">The user's configuration. This method adds the defaults.</param>
+    /// <exception cref="ConfigurationException">
+    /// A setting is invalid. The message names the setting, its value, the allowed range and the remedy.
+    /// </exception>
     public static NodeSettings From(Config config)
     {
         var transport = UdpTransport.DefaultConfig();
@@ -158,8 +167,10 @@ public sealed class NodeSettings
         );
     }
 
-    /// <summary>Equal on nodes that fit together: members, votes, shards.</summary>
-    /// <param name="configuration">What the node works by.</param>
+    /// <summary>
+    /// Computes a hash of the members, votes and shard count, which nodes compare to detect mismatched configurations.
+    /// </summary>
+    /// <param name="configuration">The cluster configuration to hash.</param>
     public static ulong Fingerprint(Configuration configuration)
     {
         var text = new StringBuilder().Append(CultureInfo.InvariantCulture, $"{configuration.Shards}");
@@ -194,12 +205,12 @@ public sealed class NodeSettings
                 throw reader.Wrong(
                     "members",
                     $"\"{text}\"",
-                    $"Two members have the address {member}; every member needs its own."
+                    $"Two members have the address {member}. Each member must have a unique address."
                 );
             members.Add(member);
         }
         if (members.Count == 0)
-            throw reader.Wrong("members", "[]", "not set; list every member as host:port, in the same order on all nodes.");
+            throw reader.Wrong("members", "[]", "not set. List every member as host:port, in the same order on all nodes.");
         var shards = reader.Int("shards", 1, 65536);
         var votes = reader.Ints("votes");
         try

@@ -4,7 +4,7 @@ using System.Text;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>A password that can be checked and not read: PBKDF2 with HMAC-SHA-256 (RFC 8018).</summary>
+/// <summary>Represents a salted password hash that is computed with PBKDF2 and HMAC-SHA-256 (RFC 8018).</summary>
 public sealed class PasswordHash
 {
     private const string Scheme = "pbkdf2-sha256";
@@ -19,20 +19,22 @@ public sealed class PasswordHash
 
     private PasswordHash(int iterations, byte[] salt, byte[] hash) => (_iterations, _salt, _hash) = (iterations, salt, hash);
 
-    /// <summary>Hashes a password with a salt of its own.</summary>
-    /// <param name="password">As text.</param>
+    /// <summary>Hashes a password with a new random salt.</summary>
+    /// <param name="password">The plaintext password.</param>
     public static PasswordHash Create(string password) => Create(Encoding.UTF8.GetBytes(password), Iterations);
 
-    /// <summary>As <see cref="Create(string)"/>, with another cost: for tests.</summary>
+    /// <summary>Hashes a password with a custom iteration count, so that tests can use a cheaper hash.</summary>
     internal static PasswordHash Create(byte[] password, int iterations)
     {
         var salt = RandomNumberGenerator.GetBytes(SaltSize);
         return new PasswordHash(iterations, salt, Derive(password, salt, iterations));
     }
 
-    /// <summary>Reads what <see cref="ToString"/> wrote.</summary>
-    /// <param name="text">scheme:iterations:salt:hash, the last two in Base64.</param>
-    /// <param name="hash">Null on failure.</param>
+    /// <summary>Parses a hash in the format that <see cref="ToString"/> produces.</summary>
+    /// <param name="text">
+    /// The text in the format <c>scheme:iterations:salt:hash</c>, with the salt and the hash in Base64.
+    /// </param>
+    /// <param name="hash">The parsed hash, or null if the text is not valid.</param>
     public static bool TryParse(string text, out PasswordHash? hash)
     {
         hash = null;
@@ -53,12 +55,12 @@ public sealed class PasswordHash
         return true;
     }
 
-    /// <summary>True for the password that it was made of. Takes some tenths of a second.</summary>
-    /// <param name="password">UTF-8.</param>
+    /// <summary>Returns true if the password matches this hash. The check takes a few hundred milliseconds by design.</summary>
+    /// <param name="password">The UTF-8 bytes of the password to check.</param>
     public bool Matches(ReadOnlySpan<byte> password) =>
         CryptographicOperations.FixedTimeEquals(Derive(password, _salt, _iterations), _hash);
 
-    /// <summary>For the settings.</summary>
+    /// <summary>Returns the hash in the format that is used in configuration files.</summary>
     public override string ToString() =>
         string.Create(
             CultureInfo.InvariantCulture,

@@ -2,25 +2,27 @@ using Akka.Configuration;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>What the audit log holds.</summary>
+/// <summary>Specifies which events are written to the audit log.</summary>
 public enum AuditKind
 {
-    /// <summary>Nothing.</summary>
+    /// <summary>No events are logged.</summary>
     Off,
 
-    /// <summary>Logins and administration.</summary>
+    /// <summary>Logins and admin commands are logged.</summary>
     Admin,
 
-    /// <summary>Those, and every write.</summary>
+    /// <summary>Logins, admin commands and all writes are logged.</summary>
     Writes,
 }
 
-/// <summary>One user of the Redis protocol.</summary>
-/// <param name="Name">As in AUTH; "default" is who gives no name.</param>
-/// <param name="Password">Its hash.</param>
-/// <param name="MayWrite">May change keys.</param>
-/// <param name="IsAdmin">May end other clients and empty the store.</param>
-/// <param name="Prefixes">Keys begin with one of these; none: all keys.</param>
+/// <summary>Describes a user account for the Redis protocol (RESP) and HTTP listeners.</summary>
+/// <param name="Name">The user name for the AUTH command. A client that sends no name logs in as "default".</param>
+/// <param name="Password">The hash of the user's password.</param>
+/// <param name="MayWrite">True if the user may modify keys.</param>
+/// <param name="IsAdmin">
+/// True if the user may run admin commands, such as disconnecting other clients or deleting all keys.
+/// </param>
+/// <param name="Prefixes">The key prefixes that the user may access. An empty list allows all keys.</param>
 public sealed record RespUserSettings(
     string Name,
     PasswordHash Password,
@@ -29,7 +31,7 @@ public sealed record RespUserSettings(
     IReadOnlyList<string> Prefixes
 );
 
-/// <summary>The Redis protocol at one node: the section <c>firecloud.resp</c>.</summary>
+/// <summary>Contains the settings of a node's Redis protocol (RESP) listener, from the <c>firecloud.resp</c> section.</summary>
 public sealed class RespSettings
 {
     private const int MiB = 1 << 20;
@@ -51,7 +53,7 @@ public sealed class RespSettings
         Users = [.. reader.Texts("users").Select(text => ReadUser(reader, text))];
         if (Users.GroupBy(u => u.Name).FirstOrDefault(g => g.Count() > 1) is { } twice)
         {
-            throw reader.Wrong("users", $"\"{twice.Key} …\"", "the name is there twice; every user needs its own.");
+            throw reader.Wrong("users", $"\"{twice.Key} …\"", "the user name appears twice. Each user must have a unique name.");
         }
         AllowsFlush = reader.OnOff("allow-flushall");
         Audit = reader.Text("audit") switch
@@ -62,7 +64,7 @@ public sealed class RespSettings
             var other => throw reader.Wrong(
                 "audit",
                 other,
-                "unknown; use off, admin (logins and administration) or writes (every write too)."
+                "must be off, admin (logins and admin commands) or writes (all writes as well)."
             ),
         };
         Certificate = reader.Text("tls.certificate");
@@ -75,7 +77,7 @@ public sealed class RespSettings
             throw reader.Wrong(
                 "tls.certificate",
                 $"\"{Certificate}\"",
-                $"tls.key = \"{CertificateKey}\": name both files, or none."
+                $"tls.key = \"{CertificateKey}\": set both the certificate and the key, or neither."
             );
         }
         if (ClientCa.Length > 0 && Certificate.Length == 0)
@@ -83,7 +85,7 @@ public sealed class RespSettings
             throw reader.Wrong(
                 "tls.client-ca",
                 $"\"{ClientCa}\"",
-                "without a certificate of the server's own there is no TLS; name tls.certificate and tls.key too."
+                "client certificates require TLS. Set tls.certificate and tls.key as well."
             );
         }
         if ((ClientCrl.Length > 0 || SubjectIsUser) && ClientCa.Length == 0)
@@ -91,84 +93,101 @@ public sealed class RespSettings
             throw reader.Wrong(
                 ClientCrl.Length > 0 ? "tls.client-crl" : "tls.subject-is-user",
                 ClientCrl.Length > 0 ? $"\"{ClientCrl}\"" : "on",
-                "clients are asked for no certificate; name tls.client-ca too."
+                "this setting requires client certificates. Set tls.client-ca as well."
             );
         }
     }
 
-    /// <summary>Null: nowhere.</summary>
+    /// <summary>Gets the address of the RESP listener, or null if the listener is disabled.</summary>
     public ListenAddress? Listen { get; }
 
-    /// <summary>Clients at a time.</summary>
+    /// <summary>Gets the maximum number of concurrent client connections.</summary>
     public int MaxClients { get; }
 
-    /// <summary>Connections that have not logged in, beside the clients.</summary>
+    /// <summary>
+    /// Gets the maximum number of connections that have not authenticated yet. These connections do not count toward
+    /// <see cref="MaxClients"/>.
+    /// </summary>
     public int MaxStrangers { get; }
 
-    /// <summary>Operations of one client under way.</summary>
+    /// <summary>Gets the maximum number of in-flight operations per client.</summary>
     public int MaxPipeline { get; }
 
-    /// <summary>Bytes of one command.</summary>
+    /// <summary>Gets the maximum size of a single command, in bytes.</summary>
     public int MaxQueryBytes { get; }
 
-    /// <summary>Bytes of values kept for one client's answers.</summary>
+    /// <summary>Gets the maximum total size of the values buffered for one client's responses, in bytes.</summary>
     public int MaxOutputBytes { get; }
 
-    /// <summary>Bytes that all clients together may hold.</summary>
+    /// <summary>Gets the memory limit for all client connections together, in bytes.</summary>
     public long MemoryBytes { get; }
 
-    /// <summary>How long a client may take no answers, milliseconds.</summary>
+    /// <summary>Gets the time, in milliseconds, after which a client that does not read its responses is disconnected.</summary>
     public int OutputTimeoutMs { get; }
 
-    /// <summary>How long a connection may take to log in, TLS included, milliseconds.</summary>
+    /// <summary>Gets the time allowed for a connection to complete the TLS handshake and log in, in milliseconds.</summary>
     public int LoginTimeoutMs { get; }
 
-    /// <summary>Silence after which TCP asks whether a client's machine is still there, milliseconds; 0: never.</summary>
+    /// <summary>
+    /// Gets the idle time after which TCP keep-alive probes are sent, in milliseconds. The value 0 disables the probes.
+    /// </summary>
     public int KeepAliveMs { get; }
 
-    /// <summary>How long a client may send nothing, milliseconds; 0: for ever.</summary>
+    /// <summary>
+    /// Gets the time after which an idle client is disconnected, in milliseconds. The value 0 disables the timeout.
+    /// </summary>
     public int IdleTimeoutMs { get; }
 
-    /// <summary>Without users and client certificates only this machine is served.</summary>
+    /// <summary>
+    /// Gets a value indicating whether only local clients are served when neither users nor client certificates are configured.
+    /// </summary>
     public bool IsProtected { get; }
 
-    /// <summary>The users who may log in over RESP and HTTP.</summary>
+    /// <summary>Gets the users who may log in over RESP and HTTP.</summary>
     public IReadOnlyList<RespUserSettings> Users { get; }
 
-    /// <summary>FLUSHALL is allowed.</summary>
+    /// <summary>Gets a value indicating whether the FLUSHALL command is allowed.</summary>
     public bool AllowsFlush { get; }
 
-    /// <summary>What the audit log holds.</summary>
+    /// <summary>Gets the kinds of events that are written to the audit log.</summary>
     public AuditKind Audit { get; }
 
-    /// <summary>PEM file of the server's certificate; empty: no TLS.</summary>
+    /// <summary>Gets the path of the PEM file with the server certificate. An empty string disables TLS.</summary>
     public string Certificate { get; }
 
-    /// <summary>PEM file of its key.</summary>
+    /// <summary>Gets the path of the PEM file with the private key of the server certificate.</summary>
     public string CertificateKey { get; }
 
-    /// <summary>PEM file of those who sign clients' certificates; empty: clients need none.</summary>
+    /// <summary>
+    /// Gets the path of the PEM file with the certificate authorities for client certificates. An empty string means that clients
+    /// need no certificate.
+    /// </summary>
     public string ClientCa { get; }
 
-    /// <summary>File of the lists of revoked certificates; empty: none are looked up.</summary>
+    /// <summary>
+    /// Gets the path of the file with the certificate revocation lists. An empty string disables revocation checks.
+    /// </summary>
     public string ClientCrl { get; }
 
-    /// <summary>A client whose certificate is for the name of a user is that user, without a password.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a client is logged in without a password if its certificate subject matches a user name.
+    /// </summary>
     public bool SubjectIsUser { get; }
 
-    // NAME HASH RIGHTS [PREFIX …]; the text is not in the message: it holds a password's hash.
+    // Parses an entry in the format "NAME HASH RIGHTS [PREFIX …]". Error messages omit the entry because it contains a password
+    // hash.
     private static RespUserSettings ReadUser(ConfigReader reader, string text)
     {
         var parts = text.Split(' ', StringSplitOptions.RemoveEmptyEntries);
         var name = parts.Length > 0 ? parts[0] : "";
         if (parts.Length < 3)
-            throw Wrong("write \"NAME HASH RIGHTS [PREFIX …]\"; Firecloud.Host hash-password prints a HASH.");
+            throw Wrong("the entry must have the format \"NAME HASH RIGHTS [PREFIX …]\". Run 'firecloud hash-password' to create the HASH.");
         if (!PasswordHash.TryParse(parts[1], out var password))
-            throw Wrong("the second word is not a password's hash; Firecloud.Host hash-password prints one.");
+            throw Wrong("the second field is not a password hash. Run 'firecloud hash-password' to create a hash.");
         if (parts[2] is not ("read" or "write" or "admin"))
-            throw Wrong($"'{parts[2]}' is no right; use read, write or admin.");
+            throw Wrong($"'{parts[2]}' is not a valid access level. Use read, write or admin.");
         if (parts[3..].Any(prefix => PasswordHash.TryParse(prefix, out _)))
-            throw Wrong("the entry contains a second password hash; separate users with commas.");
+            throw Wrong("the entry contains a second password hash. Separate users with commas.");
         return new RespUserSettings(name, password!, parts[2] != "read", parts[2] == "admin", parts[3..]);
 
         ConfigurationException Wrong(string whatToDo) => reader.Wrong("users", $"\"{name} …\"", whatToDo);

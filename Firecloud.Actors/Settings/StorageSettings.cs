@@ -4,7 +4,7 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>Where a node keeps its records: the section <c>firecloud.storage</c>.</summary>
+/// <summary>Contains the storage settings of a node, from the <c>firecloud.storage</c> section.</summary>
 public sealed class StorageSettings
 {
     private const long MiB = 1 << 20;
@@ -19,7 +19,7 @@ public sealed class StorageSettings
             var kind => throw reader.Wrong(
                 "kind",
                 kind,
-                "unknown; use disk, or memory for a node that forgets everything when it ends."
+                "must be disk or memory. With memory, the node loses all its data when it stops."
             ),
         };
         var folder = reader
@@ -27,7 +27,7 @@ public sealed class StorageSettings
             .Replace("{node}", self.ToString(CultureInfo.InvariantCulture), StringComparison.Ordinal)
             .Replace("{address}", $"{address.Host}-{address.Port}", StringComparison.Ordinal);
         if (string.IsNullOrWhiteSpace(folder))
-            throw reader.Wrong("data-dir", "\"\"", "empty; name a folder, for example /var/lib/firecloud/node-{node}.");
+            throw reader.Wrong("data-dir", "\"\"", "must not be empty. Specify a directory, for example /var/lib/firecloud/node-{node}.");
         Folder = Target(Path.GetFullPath(folder));
         BlockCacheBytes = reader.MemoryBytes("block-cache", 64 * MiB);
         WriteBufferBytes = reader.LongBytes("write-buffer", MiB, 1 << 30);
@@ -37,35 +37,45 @@ public sealed class StorageSettings
             throw reader.Wrong(
                 "reserve",
                 $"{ReserveBytes} B",
-                $"too small; at least 3 write buffers ({3 * WriteBufferBytes} B), or 0 for the default."
+                $"too small. Use at least 3 times the write buffer size ({3 * WriteBufferBytes} B), or 0 for the default."
             );
         }
         CompactionBytesPerSecond = Rate(reader, "compaction-rate", reader.LongBytes("compaction-rate", 0, TiB));
         ScrubBytesPerSecond = Rate(reader, "scrub-rate", reader.LongBytes("scrub-rate", 0, TiB));
     }
 
-    /// <summary>False: in memory only, a restart loses it.</summary>
+    /// <summary>
+    /// Gets a value indicating whether records are stored on disk. If false, records are kept in memory and are lost on restart.
+    /// </summary>
     public bool IsOnDisk { get; }
 
-    /// <summary>The node's own folder: an absolute path, where a link leads to.</summary>
+    /// <summary>
+    /// Gets the absolute path of the node's data directory. If the configured path is a symbolic link, this is the link's target.
+    /// </summary>
     public string Folder { get; }
 
-    /// <summary>Bytes for blocks that were read.</summary>
+    /// <summary>Gets the size of the RocksDB block cache, in bytes.</summary>
     public long BlockCacheBytes { get; }
 
-    /// <summary>Bytes of one of the two write buffers.</summary>
+    /// <summary>Gets the size of each of the two RocksDB write buffers, in bytes.</summary>
     public long WriteBufferBytes { get; }
 
-    /// <summary>Bytes kept free for what must go on when the disk is full; 0 is the default.</summary>
+    /// <summary>
+    /// Gets the disk space, in bytes, that is reserved for operations that must continue when the disk is full. The value 0
+    /// selects the default.
+    /// </summary>
     public long ReserveBytes { get; }
 
-    /// <summary>Bytes per second of flushes and merges; 0: as many as the disk takes.</summary>
+    /// <summary>Gets the rate limit for flushes and compactions, in bytes per second. The value 0 means unlimited.</summary>
     public long CompactionBytesPerSecond { get; }
 
-    /// <summary>Bytes per second that are read to find damage; 0: none.</summary>
+    /// <summary>
+    /// Gets the rate at which the background scrub reads the store to detect corruption, in bytes per second. The value 0
+    /// disables the scrub.
+    /// </summary>
     public long ScrubBytesPerSecond { get; }
 
-    /// <summary>Folders with damaged stores of this node that were set aside and are still there.</summary>
+    /// <summary>Returns the directories of this node's corrupt stores that were moved aside and have not been deleted.</summary>
     internal IReadOnlyList<string> SetAside() => IsOnDisk ? StoreFolder.SetAsideFrom(Folder) : [];
 
     internal RocksStoreOptions OptionsFor(int self, Configuration configuration) =>
@@ -82,7 +92,8 @@ public sealed class StorageSettings
             ScrubBytesPerSecond = ScrubBytesPerSecond,
         };
 
-    // A damaged store is renamed, and the new one takes its place: both on the disk that a link was made for.
+    // Resolves a symbolic link, so that renaming a corrupt store and creating its replacement both happen on the disk that the
+    // link points to.
     private static string Target(string folder)
     {
         folder = Path.TrimEndingDirectorySeparator(folder);
@@ -95,5 +106,5 @@ public sealed class StorageSettings
     private static long Rate(ConfigReader reader, string key, long rate) =>
         rate is 0 or >= MiB
             ? rate
-            : throw reader.Wrong(key, $"{rate} B", $"too slow; 0, or at least {MiB} B (1 MiB) per second.");
+            : throw reader.Wrong(key, $"{rate} B", $"too low. Use 0, or at least {MiB} B (1 MiB) per second.");
 }

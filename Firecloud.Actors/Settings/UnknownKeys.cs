@@ -3,15 +3,19 @@ using Akka.Configuration.Hocon;
 
 namespace Firecloud.Actors.Settings;
 
-/// <summary>Finds settings that nothing reads: a typing error must not silently leave a default in force.</summary>
+/// <summary>Detects unknown settings, so that a misspelled name does not silently leave the default in effect.</summary>
 internal static class UnknownKeys
 {
-    /// <summary>Checks a section of a user's configuration against the reference.</summary>
-    /// <param name="user">What the user wrote, without defaults.</param>
-    /// <param name="reference">Every known key.</param>
-    /// <param name="section">The section, for example firecloud.</param>
-    /// <param name="open">Sections in which every name is allowed.</param>
-    /// <exception cref="ConfigurationException">A key is unknown; the message names the nearest known one.</exception>
+    /// <summary>
+    /// Throws if a section of the user's configuration contains a setting that the reference configuration does not define.
+    /// </summary>
+    /// <param name="user">The user's configuration, without defaults.</param>
+    /// <param name="reference">The reference configuration, which defines all known settings.</param>
+    /// <param name="section">The path of the section to check, for example <c>firecloud</c>.</param>
+    /// <param name="open">The paths of subsections in which any name is allowed.</param>
+    /// <exception cref="ConfigurationException">
+    /// A setting is unknown. The message suggests the most similar known setting.
+    /// </exception>
     public static void Refuse(Config user, Config reference, string section, params string[] open)
     {
         var known = Paths(reference, section).ToHashSet();
@@ -21,15 +25,15 @@ internal static class UnknownKeys
                 continue;
             var nearest = known.MinBy(k => Distance(k, path));
             throw new ConfigurationException(
-                $"{path} is not a setting of Firecloud. The nearest one is {nearest}; see reference.conf and udp-transport.conf for all."
+                $"{path} is not a Firecloud setting. Did you mean {nearest}? All settings are listed in reference.conf and udp-transport.conf."
             );
         }
     }
 
-    /// <summary>All paths under a section that end in a value or a list.</summary>
+    /// <summary>Returns the paths of all scalar and list settings in a section.</summary>
     public static IEnumerable<string> Paths(Config config, string section) => Leaves(config, section).Select(l => l.Path);
 
-    /// <summary>The same with what is there.</summary>
+    /// <summary>Returns the path and the value of every scalar and list setting in a section.</summary>
     public static IEnumerable<(string Path, HoconValue Value)> Leaves(Config config, string section) =>
         config.HasPath(section) && config.GetConfig(section) is { IsEmpty: false } part ? Walk(part.Root, section) : [];
 
@@ -38,10 +42,10 @@ internal static class UnknownKeys
             ? value.GetObject().Items.SelectMany(each => Walk(each.Value, $"{path}.{Name(each.Key)}"))
             : [(path, value)];
 
-    // Names of types have dots and commas.
+    // Quotes a key that contains a dot, a comma or a space, as .NET type names do.
     private static string Name(string key) => key.AsSpan().ContainsAny("., ") ? $"\"{key}\"" : key;
 
-    // Levenshtein 1966, two rows.
+    // Computes the Levenshtein edit distance, keeping only two rows of the matrix.
     private static int Distance(string left, string right)
     {
         var above = Enumerable.Range(0, right.Length + 1).ToArray();

@@ -9,15 +9,15 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Shared;
 
-/// <summary>Where one member's actors are.</summary>
-/// <param name="Replica">Its replica.</param>
-/// <param name="Coordinator">Its coordinator.</param>
-/// <param name="Links">Its greeter.</param>
-/// <param name="Scans">Who tells what it holds.</param>
-/// <param name="Watch">Who tells its clients what changes.</param>
+/// <summary>Holds the references to the actors of one cluster member.</summary>
+/// <param name="Replica">The member's replica actor.</param>
+/// <param name="Coordinator">The member's coordinator actor.</param>
+/// <param name="Links">The member's membership actor, which exchanges heartbeats.</param>
+/// <param name="Scans">The member's scan actor, which returns pages of stored keys.</param>
+/// <param name="Watch">The member's watch actor, which notifies clients of changed keys.</param>
 internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef Links, IActorRef Scans, IActorRef Watch)
 {
-    /// <summary>In a place where no member is.</summary>
+    /// <summary>The placeholder for a vacant member slot.</summary>
     public static readonly Peer Nobody = new(
         ActorRefs.Nobody,
         ActorRefs.Nobody,
@@ -27,7 +27,9 @@ internal sealed record Peer(IActorRef Replica, IActorRef Coordinator, IActorRef 
     );
 }
 
-/// <summary>The state that all actors of a node share, regardless of each actor's epoch. Thread-safe.</summary>
+/// <summary>
+/// Holds the state that all actors of a node share, regardless of each actor's epoch. This type is thread-safe.
+/// </summary>
 /// <param name="log">The log for messages that cannot be decoded.</param>
 /// <param name="time">The clock of the node.</param>
 internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
@@ -38,10 +40,10 @@ internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
     private Func<Configuration, IReadOnlyList<Peer>>? _peerResolver;
     private long _saidAt = -SaidEveryMs;
 
-    /// <summary>See <see cref="NodeContext.ClusterId"/>.</summary>
+    /// <summary>The ID of the cluster that this node belongs to, or 0 if the node has not joined a cluster.</summary>
     public ulong ClusterId;
 
-    /// <summary>See <see cref="NodeContext.IsWarmingUp"/>.</summary>
+    /// <summary>True until the node has completed its warm-up requests.</summary>
     public volatile bool IsWarmingUp;
 
     public NodeCounters Counters { get; } = new();
@@ -71,14 +73,15 @@ internal sealed class NodeWide(ILoggingAdapter log, TimeProvider time)
         if (now - before < SaidEveryMs || Interlocked.CompareExchange(ref _saidAt, now, before) != before)
             return;
         log.Warning(
-            "F216 A message was dropped, for this build can't read it: {0} If members or clients run a newer version, bring this node up to date.",
+            "F216 A message was dropped because this version cannot decode it: {Error} If other members or clients run a newer version, upgrade this node.",
             why
         );
     }
 }
 
 /// <summary>
-/// What an actor of a node works by, in one epoch. When another one begins each takes <see cref="Next"/> for itself, the replica first.
+/// Provides an actor with the settings, configuration, peers and codec for one epoch. When a new configuration is installed, each
+/// actor replaces its context by calling <see cref="Next"/>, starting with the replica.
 /// </summary>
 internal sealed class NodeContext
 {
@@ -87,11 +90,13 @@ internal sealed class NodeContext
     private readonly Lazy<IReadOnlyList<Peer>> _peers;
     private readonly Lazy<IReadOnlyList<Peer>> _others;
 
-    /// <param name="settings">The node's.</param>
-    /// <param name="record">What the cluster has decided of its members last; null where that is not known yet.</param>
-    /// <param name="boot">See <see cref="Boot"/>.</param>
-    /// <param name="log">Any thread writes to it.</param>
-    /// <param name="time">See <see cref="Time"/>.</param>
+    /// <param name="settings">The settings of the node.</param>
+    /// <param name="record">
+    /// The most recent stored cluster configuration, or null to use the initial configuration from the settings.
+    /// </param>
+    /// <param name="boot">The random ID of this run of the node.</param>
+    /// <param name="log">The node's logger, which must be thread-safe.</param>
+    /// <param name="time">The clock of the node.</param>
     public NodeContext(NodeSettings settings, ConfigurationRecord? record, ulong boot, ILoggingAdapter log, TimeProvider time)
         : this(settings, record ?? new ConfigurationRecord(settings.Configuration), boot, new NodeWide(log, time)) { }
 
@@ -104,7 +109,7 @@ internal sealed class NodeContext
         _others = new(() => [.. Peers.Where((p, i) => i != Self && p != Peer.Nobody)]);
     }
 
-    /// <summary>Firecloud's own, without the commit.</summary>
+    /// <summary>Gets the Firecloud version number without the commit hash.</summary>
     public static string ProgramVersion { get; } =
         typeof(NodeContext)
             .Assembly.GetCustomAttribute<AssemblyInformationalVersionAttribute>()
@@ -113,48 +118,58 @@ internal sealed class NodeContext
 
     public NodeSettings Settings { get; }
 
-    /// <summary>What the cluster has decided of its members.</summary>
+    /// <summary>Gets the installed cluster configuration record.</summary>
     public ConfigurationRecord Record { get; }
 
     public Configuration Configuration => Record.Configuration;
 
-    /// <summary>This node's place, for as long as it runs.</summary>
+    /// <summary>Gets the member slot of this node, which does not change while the node runs.</summary>
     public int Self => Settings.Self;
 
-    /// <summary>Drawn at random at every start: no ballot and no request id of an earlier life is used again.</summary>
+    /// <summary>
+    /// Gets the random ID that is generated at every start, so that ballots and request IDs from an earlier run are never reused.
+    /// </summary>
     public ulong Boot { get; }
 
     public NodeCounters Counters => _wide.Counters;
 
-    /// <summary>The clock of the node. The same clock drives the timers of the actors.</summary>
+    /// <summary>Gets the clock of the node, which also drives the timers of the actors.</summary>
     public TimeProvider Time => _wide.Time;
 
-    /// <summary>By place; the own entry holds local references.</summary>
+    /// <summary>Gets the actors of each member, indexed by member slot. The entry for this node holds local references.</summary>
     public IReadOnlyList<Peer> Peers => _peers.Value;
 
-    /// <summary>Every member but this node, and free places.</summary>
+    /// <summary>Gets the actors of all other members, excluding vacant slots.</summary>
     public IReadOnlyList<Peer> Others => _others.Value;
 
-    /// <summary>The same node when the cluster has decided anew.</summary>
+    /// <summary>Returns a context for the same node with a newly installed configuration.</summary>
     public NodeContext Next(ConfigurationRecord record) => new(Settings, record, Boot, _wide);
 
-    /// <summary>Whether a member's actors are there.</summary>
+    /// <summary>Returns true if the address belongs to another member of the cluster.</summary>
     public bool IsMember(Address address) => Others.Any(p => p.Coordinator.Path.Address == address);
 
     public string Name(int member) => Configuration.Members[member].ToString();
 
-    /// <summary>Sets what finds the peers, once, when the node's own actors are there.</summary>
-    /// <param name="peersOf">By place, of any configuration.</param>
+    /// <summary>
+    /// Sets the function that resolves the actors of the members. The supervisor calls this method once, after creating the local
+    /// actors.
+    /// </summary>
+    /// <param name="peersOf">
+    /// A function that returns the actors of each member of a configuration, indexed by member slot.
+    /// </param>
     public void SetPeers(Func<Configuration, IReadOnlyList<Peer>> peersOf) => _wide.SetPeerResolver(peersOf);
 
-    /// <summary>The cluster that this node belongs to; 0 while it belongs to none. Set once.</summary>
+    /// <summary>
+    /// Gets or sets the ID of the cluster that this node belongs to. The value is 0 until the node joins a cluster and does not
+    /// change afterwards.
+    /// </summary>
     public ulong ClusterId
     {
         get => Volatile.Read(ref _wide.ClusterId);
         set => Volatile.Write(ref _wide.ClusterId, value);
     }
 
-    /// <summary>The node has not answered its own first requests yet.</summary>
+    /// <summary>Gets or sets a value indicating whether the node is still running its warm-up requests.</summary>
     public bool IsWarmingUp
     {
         get => _wide.IsWarmingUp;
@@ -163,17 +178,21 @@ internal sealed class NodeContext
 
     public Frame Encode(object message) => new(_codec.Encode(message, ClusterId));
 
-    /// <summary>The same for what is sent before this thread encodes anything else: no copy is made.</summary>
+    /// <summary>
+    /// Encodes a message without copying the bytes. The frame must be sent before this thread encodes another message.
+    /// </summary>
     public OutgoingFrame EncodeToSend(object message) => new(_codec.EncodeToSpan(message, ClusterId));
 
-    /// <summary>Encodes what also members of no cluster, and of another one, have to understand.</summary>
+    /// <summary>
+    /// Encodes a message without a cluster ID, so that nodes that belong to no cluster or to another cluster also decode it.
+    /// </summary>
     public Frame EncodeForAll(object message) => new(_codec.Encode(message));
 
-    /// <summary>A frame of another epoch: nothing in it counts here (protocol.md section 9).</summary>
+    /// <summary>Returns true if the frame was encoded in a different epoch, in which case its content must be ignored.</summary>
     public bool IsOfOtherEpoch(Frame frame) =>
         Codec.EpochOf(frame.Bytes.Span) is not 0 and var epoch && epoch != Configuration.Epoch;
 
-    /// <summary>Decodes a frame; false for bytes that are not a message, and for nodes of another cluster or epoch.</summary>
+    /// <summary>Decodes a frame. Returns false if the frame is malformed or comes from another cluster or epoch.</summary>
     public bool TryDecode(Frame frame, out object message)
     {
         message = "";

@@ -2,63 +2,79 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Shared;
 
-/// <summary>What one node counted since it started. Every field has one writer; readers see it a moment late.</summary>
+/// <summary>
+/// Contains the diagnostic counters of a node since it started. Each counter has a single writer, so readers may see slightly
+/// outdated values.
+/// </summary>
 public sealed class NodeCounters
 {
     private long _badFrames;
 
-    /// <summary>Frames that were not a message: dropped.</summary>
+    /// <summary>Gets the number of frames that were dropped because they were malformed or unexpected.</summary>
     public long BadFrames => Interlocked.Read(ref _badFrames);
 
-    /// <summary>Batches for replicas that went out, one per member and batch.</summary>
+    /// <summary>Gets the number of request batches sent to other members' replicas, counted once per recipient.</summary>
     public long ReplicaRequestsSent { get; internal set; }
 
-    /// <summary>Batches of other coordinators that this node's replica answered or refused.</summary>
+    /// <summary>
+    /// Gets the number of request batches from other members' coordinators that the local replica has processed.
+    /// </summary>
     public long ReplicaRequestsHandled { get; internal set; }
 
-    /// <summary>Batches of answers that came from other members' replicas.</summary>
+    /// <summary>Gets the number of response batches received from other members' replicas.</summary>
     public long ReplicaAnswersReceived { get; internal set; }
 
-    /// <summary>Questions that a replica refused because another owner has a higher ballot.</summary>
+    /// <summary>
+    /// Gets the number of replica operations that were rejected because the replica had promised a higher ballot.
+    /// </summary>
     public long QuestionsRefused { get; internal set; }
 
-    /// <summary>Requests that this node's gateway has taken and not answered yet.</summary>
+    /// <summary>Gets the number of requests that the local gateway has accepted but not yet completed.</summary>
     public long RequestsPending { get; internal set; }
 
-    /// <summary>Records that this node's replica took in its last recovery.</summary>
+    /// <summary>Gets the number of records that the local replica copied during its most recent recovery.</summary>
     public long RecordsRecovered { get; internal set; }
 
-    /// <summary>Batches of requests that went to other members' coordinators.</summary>
+    /// <summary>Gets the number of request batches sent to other members' coordinators.</summary>
     public long RequestsForwarded { get; internal set; }
 
-    /// <summary>Requests that this node's gateway took.</summary>
+    /// <summary>Gets the number of requests that were submitted to the local gateway.</summary>
     public long RequestsTaken { get; internal set; }
 
-    /// <summary>Keys that this node's replica holds, tombstones included.</summary>
+    /// <summary>Gets the number of keys in the local replica, including tombstones.</summary>
     public long Keys { get; internal set; }
 
-    /// <summary>Shards whose ballot this node's coordinator holds.</summary>
+    /// <summary>Gets the number of shards that the local coordinator owns.</summary>
     public long ShardsHeld { get; internal set; }
 
-    /// <summary>Records that this node's replica lacked at its last comparison with another member.</summary>
+    /// <summary>Gets the number of records that the local replica was missing in its most recent anti-entropy round.</summary>
     public long Behind { get; internal set; }
 
-    /// <summary>Records that this node's replica took by catching up or repair.</summary>
+    /// <summary>Gets the number of records that the local replica has received through anti-entropy or read repair.</summary>
     public long Heard { get; internal set; }
 
-    /// <summary>Keys found with one version and two values: must stay 0.</summary>
+    /// <summary>
+    /// Gets the number of keys for which two members stored different values under the same version. Any value other than 0
+    /// indicates a bug.
+    /// </summary>
     public long Divergent { get; internal set; }
 
-    /// <summary>By member: shards that differed when last compared with it.</summary>
+    /// <summary>
+    /// Gets the number of shards that differed in the most recent anti-entropy round with each member, by member index.
+    /// </summary>
     public IReadOnlyList<int> Differing { get; internal set; } = [];
 
-    /// <summary>The requests that this node's gateway took, by kind; a moment late.</summary>
+    /// <summary>
+    /// Gets the statistics of the local gateway for each operation kind. The statistics are updated about once per second.
+    /// </summary>
     public IReadOnlyList<OperationStatus> Operations { get; internal set; } = [];
 
-    /// <summary>Where records are kept, and how it is; null before the store was opened.</summary>
+    /// <summary>Gets the location and health of the store, or null if the store has not been opened yet.</summary>
     public StoreStatus? Store { get; internal set; }
 
-    /// <summary>For tests, by member: what this node has heard of its memory.</summary>
+    /// <summary>
+    /// Gets or sets the store watermark that this node has recorded for each member. Only tests read this property.
+    /// </summary>
     internal IReadOnlyList<Protocol.MemoryMark> Marks { get; set; } = [];
 
     internal void CountBadFrame() => Interlocked.Increment(ref _badFrames);

@@ -3,17 +3,23 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Shared;
 
-/// <summary>To replica, coordinator and master: what can be reached, who votes.</summary>
-/// <param name="Reachable">Members that the transport reaches, self included. Bit i is member i.</param>
-/// <param name="Suspected">Of them, those that are silent for so long that others are asked rather than them.</param>
-/// <param name="Voting">Members that said last that they vote, self included.</param>
-/// <param name="State">Where this node stands.</param>
-/// <param name="ClusterId">The cluster, or 0.</param>
-/// <param name="Full">Members whose disk has no room for new values.</param>
-/// <param name="Memory">The memory that all this is said of: <see cref="StoreIdentity.Id"/>.</param>
-/// <param name="Founders">The memories that the cluster began with; empty while there is none.</param>
-/// <param name="WhyNotVoting">What keeps this node from voting, or is wrong, for people; null where nothing is.</param>
-/// <param name="Epoch">Of the configuration whose members these are.</param>
+/// <summary>Notifies the local actors of a change in which members are reachable and can vote.</summary>
+/// <param name="Reachable">A bit mask of the reachable members, including this node. Bit i represents member i.</param>
+/// <param name="Suspected">
+/// A bit mask of the reachable members that are suspected because their responses are overdue. Requests prefer other members.
+/// </param>
+/// <param name="Voting">A bit mask of the members that most recently reported that they can vote, including this node.</param>
+/// <param name="State">The voting state of this node.</param>
+/// <param name="ClusterId">The cluster ID, or 0 if this node has not joined a cluster.</param>
+/// <param name="Full">A bit mask of the members whose disks are too full to accept new values.</param>
+/// <param name="Memory">The ID of the local store to which this view applies. See <see cref="StoreIdentity.Id"/>.</param>
+/// <param name="Founders">
+/// The store IDs of the initial members, or an empty list if the cluster has not been bootstrapped.
+/// </param>
+/// <param name="WhyNotVoting">
+/// A human-readable reason why this node cannot vote or is unhealthy, or null if there is no problem.
+/// </param>
+/// <param name="Epoch">The epoch of the configuration to which the bit masks refer.</param>
 internal sealed record LinksChanged(
     uint Reachable,
     uint Suspected,
@@ -27,50 +33,58 @@ internal sealed record LinksChanged(
     uint Epoch
 )
 {
-    /// <summary>Members in reach that vote.</summary>
+    /// <summary>Gets a bit mask of the members that are both reachable and voting.</summary>
     public uint Usable => Reachable & Voting;
 
-    /// <summary>Of them, those that are back since a moment ago: others stay owners rather than them.</summary>
+    /// <summary>
+    /// Gets a bit mask of the usable members that became available only recently. Other members are preferred as shard owners.
+    /// </summary>
     public uint New { get; init; }
 }
 
-/// <summary>From the replica: it opened another store than the one it began with.</summary>
-/// <param name="Identity">Whose memory it holds.</param>
-/// <param name="WhyEmpty">Why nothing of an earlier start is in it, for people.</param>
-/// <param name="SyncedBatch">Says how far it is synced, on any thread.</param>
-/// <param name="Lives">Says which lives it knows, on any thread.</param>
+/// <summary>
+/// Describes the replica's open store. The replica sends this message when it has replaced its store after a restart.
+/// </summary>
+/// <param name="Identity">The identity of the store.</param>
+/// <param name="WhyEmpty">A human-readable reason why the store contains no data from an earlier run.</param>
+/// <param name="SyncedBatch">A thread-safe function that returns the number of the most recently synced batch.</param>
+/// <param name="Lives">A thread-safe function that returns the crash vector of the store.</param>
 internal sealed record StoreOpened(StoreIdentity Identity, string WhyEmpty, Func<ulong> SyncedBatch, Func<Lives> Lives)
 {
     public static StoreOpened Of(IOpenStore store) =>
         new(store.Identity, store.WhyEmpty, () => store.SyncedBatch, () => store.Lives);
 }
 
-/// <summary>To all actors of a node: the cluster has decided anew who its members are, and the own replica works by it.</summary>
-/// <param name="Record">What was decided.</param>
-/// <param name="Store">What the replica has now.</param>
+/// <summary>Notifies the local actors that the replica has installed a new cluster configuration.</summary>
+/// <param name="Record">The configuration that was installed.</param>
+/// <param name="Store">The state of the replica's store after the installation.</param>
 internal sealed record RecordAdopted(ConfigurationRecord Record, StoreOpened Store);
 
-/// <summary>From the replica: this node is no member any more, or another machine has its place.</summary>
-/// <param name="Record">What was decided.</param>
+/// <summary>Sent by the replica when this node has been removed from the cluster or replaced by another machine.</summary>
+/// <param name="Record">The configuration that no longer contains this node.</param>
 internal sealed record Removed(ConfigurationRecord Record);
 
-/// <summary>To the replica: others have heard more of its memory than is in it.</summary>
-/// <param name="Memory">The memory that this is said of: <see cref="StoreIdentity.Id"/>.</param>
-/// <param name="Reason">How that is known, for people.</param>
+/// <summary>
+/// Notifies the replica that its store is stale, because other members have seen a later state of the store than it now contains.
+/// </summary>
+/// <param name="Memory">The ID of the stale store. See <see cref="StoreIdentity.Id"/>.</param>
+/// <param name="Reason">A human-readable description of the evidence that the store is stale.</param>
 internal sealed record MemoryOutdated(ulong Memory, string Reason);
 
 /// <summary>Sent by the coordinator when the set of shards that it owns has changed.</summary>
-/// <param name="Shards">All shards that it owns now, in ascending order.</param>
+/// <param name="Shards">All shards that the coordinator now owns, in ascending order.</param>
 internal sealed record ShardsOwned(IReadOnlyList<int> Shards);
 
-/// <summary>From the replica: its store can't be used any more.</summary>
-/// <param name="Reason">What happened, for people.</param>
+/// <summary>Sent by the replica when its store has failed and can no longer be used.</summary>
+/// <param name="Reason">A human-readable description of the failure.</param>
 internal sealed record StoreFailed(string Reason);
 
-/// <summary>From the replica: whether its disk has room for new values.</summary>
-/// <param name="Full">True when it has not.</param>
+/// <summary>Sent by the replica when its disk becomes full or has free space again.</summary>
+/// <param name="Full">True if the disk is too full to accept new values.</param>
 internal sealed record DiskChanged(bool Full);
 
-/// <summary>From the replica: how its recovery goes.</summary>
-/// <param name="Progress">For people; null when it is done and the replica votes.</param>
+/// <summary>Sent by the replica to report the progress of its recovery.</summary>
+/// <param name="Progress">
+/// A human-readable description of the progress, or null if recovery is complete and the replica can vote.
+/// </param>
 internal sealed record Recovered(string? Progress);

@@ -4,10 +4,12 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Shared;
 
-/// <summary>What OpenTelemetry sees of a node. Where nobody listens nothing is measured.</summary>
+/// <summary>Defines the OpenTelemetry metrics of a node. Nothing is measured unless a listener is attached.</summary>
 public static class NodeTelemetry
 {
-    /// <summary>For <c>AddMeter</c> and <c>AddSource</c>; the activities are within the traces of their callers.</summary>
+    /// <summary>
+    /// The name to pass to <c>AddMeter</c> and <c>AddSource</c>. The node's activities are children of the caller's trace.
+    /// </summary>
     public const string Name = "Firecloud.Node";
 
     private static readonly Meter Meter = new(Name);
@@ -15,7 +17,7 @@ public static class NodeTelemetry
     private static readonly Histogram<double> Durations = Meter.CreateHistogram(
         "firecloud.operation.duration",
         "s",
-        "How long requests take that this node took from its Redis clients and its own process.",
+        "The duration of requests that this node received from Redis clients and in-process clients.",
         advice: new InstrumentAdvice<double>
         {
             HistogramBucketBoundaries = [0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1, 2, 5],
@@ -25,14 +27,14 @@ public static class NodeTelemetry
     private static readonly Histogram<int> Batches = Meter.CreateHistogram(
         "firecloud.batch.size",
         "{question}",
-        "Questions in one batch of an owner to the replicas. Their sum, by operations, is how many rounds one takes.",
+        "The number of operations in a batch that a shard owner sends to the replicas. The sum divided by the number of client operations gives the quorum calls per operation.",
         advice: new InstrumentAdvice<int> { HistogramBucketBoundaries = [1, 2, 4, 8, 16, 32, 64, 128, 256, 512] }
     );
 
     private static readonly Histogram<double> Syncs = Meter.CreateHistogram(
         "firecloud.sync.duration",
         "s",
-        "How long the disk takes to make a batch of writes durable.",
+        "The time that the disk takes to make a batch of writes durable.",
         advice: new InstrumentAdvice<double>
         {
             HistogramBucketBoundaries = [0.0002, 0.0005, 0.001, 0.002, 0.005, 0.01, 0.02, 0.05, 0.1, 0.2, 0.5, 1],

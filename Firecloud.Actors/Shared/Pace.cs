@@ -3,15 +3,18 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Shared;
 
-/// <summary>The ticks of one actor: often while it has work, seldom otherwise, because each of them wakes threads.</summary>
-/// <param name="timers">The actor's.</param>
-/// <param name="busyMs">Between two ticks while there is work, milliseconds.</param>
-/// <param name="idleMs">Between two ticks otherwise, milliseconds.</param>
+/// <summary>
+/// Sends periodic ticks to an actor, frequently while the actor is busy and less often while it is idle, because every tick wakes
+/// a thread.
+/// </summary>
+/// <param name="timers">The timer scheduler of the actor that receives the ticks.</param>
+/// <param name="busyMs">The tick interval while the actor is busy, in milliseconds.</param>
+/// <param name="idleMs">The tick interval while the actor is idle, in milliseconds.</param>
 internal sealed class Pace(ITimerScheduler timers, int busyMs, int idleMs)
 {
     private bool? _isBusy;
 
-    /// <summary>Whether ticks come often.</summary>
+    /// <summary>Gets or sets a value indicating whether the shorter tick interval is used.</summary>
     public bool IsBusy
     {
         get => _isBusy == true;

@@ -1,16 +1,17 @@
-// DiskSpace.cs - how much room is left for a store, and a reserve for the time when there is none.
+// This class tracks the free disk space of a store and manages a reserve, which is a preallocated file whose space no other
+// process can use. When the disk is nearly full, the file is deleted and the replica stops accepting new values. The freed space
+// is used for work that must continue, such as promises, tombstones and RocksDB flushes.
 //
-// The reserve is a file of allocated bytes that nobody else can eat. When the disk is nearly full it is deleted: the room that it
-// leaves is for what must go on (promises, tombstones, RocksDB's flushes), while the replica takes no new values. It is made anew
-// when there is room for it and more, and only then the disk counts as not full. In bytes free, with W for one write buffer:
+// The following thresholds apply to the free space, where W is the size of one write buffer.
 //
-//   below 3 W + batch             full: two buffers wait to be flushed to tables, with the log of one more
-//   below 2 W + batch             exhausted, though the reserve is gone: the replica writes nothing, or the next sync may fail
-//   3 W + batch and more          not exhausted any more
-//   reserve + 6 W and more        not full any more; the reserve is made
+// Below 3 W plus the pending batch, the disk is full, because two buffers may await a flush while a third is being logged. At the
+// reserve size plus 6 W, the reserve is recreated and the disk is no longer full.
 //
-// WATCH  the file system must allocate what it is asked to (fallocate): on one that compresses or does not know the call the file
-//        takes no room, and there is no reserve.
+// Below 2 W plus the pending batch, the disk is exhausted and the replica stops all writes, because the next sync could fail. At
+// 3 W plus the pending batch, the disk is no longer exhausted.
+//
+// The reserve requires a file system that honors fallocate. On a file system that compresses data or does not support the call,
+// the file occupies no space and there is no reserve.
 namespace Firecloud.Actors.Storage;
 
 internal sealed class DiskSpace
@@ -28,7 +29,10 @@ internal sealed class DiskSpace
     private volatile bool _full;
     private volatile bool _exhausted;
 
-    /// <summary>Looks at the disk (a test: at a number), and makes the reserve where there is room for it.</summary>
+    /// <summary>
+    /// Checks the free space and creates the reserve file if there is enough space. Tests can supply a function that simulates
+    /// the free space.
+    /// </summary>
     public DiskSpace(string folder, long reserveBytes, long writeBufferBytes, Func<long>? free = null)
     {
         (_path, _newPath) = (Path.Combine(folder, Name), Path.Combine(folder, NewName));
@@ -37,23 +41,29 @@ internal sealed class DiskSpace
         File.Delete(_newPath);
         if (new FileInfo(_path) is { Exists: true } found && found.Length != _reserve)
             found.Delete();
-        _full = !File.Exists(_path); // and the first look ends that, where there is room
+        // The refresh below clears this flag if there is enough space to create the reserve.
+        _full = !File.Exists(_path);
         Look(0);
     }
 
-    /// <summary>Bytes free when it was last looked at.</summary>
+    /// <summary>Gets the number of free bytes at the most recent check.</summary>
     public long FreeBytes => Interlocked.Read(ref _freeBytes);
 
-    /// <summary>The reserve is not there: no new values.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the disk is full, which means that the reserve has been released and new values are
+    /// refused.
+    /// </summary>
     public bool IsFull => _full;
 
-    /// <summary>Not even what must go on has room.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the disk lacks space even for essential writes such as promises and tombstones.
+    /// </summary>
     public bool IsExhausted => _exhausted;
 
     private long Low => 3 * _buffer;
 
-    /// <summary>Looks at the disk. From any thread.</summary>
-    /// <param name="coming">Bytes that are about to be written.</param>
+    /// <summary>Checks the free space and releases or recreates the reserve as needed. This method is thread-safe.</summary>
+    /// <param name="coming">The number of bytes that are about to be written.</param>
     public void Look(long coming)
     {
         lock (_lock)
@@ -86,7 +96,7 @@ internal sealed class DiskSpace
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                return 0; // a disk that does not answer has no room
+                return 0; // Treat a disk that cannot be queried as full.
             }
         };
     }
@@ -108,7 +118,7 @@ internal sealed class DiskSpace
         }
         catch (IOException)
         {
-            File.Delete(_newPath); // somebody else was faster; the next look tries again
+            File.Delete(_newPath); // Another process used the free space first. The next check tries again.
             return false;
         }
     }

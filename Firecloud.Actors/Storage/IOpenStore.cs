@@ -3,38 +3,53 @@ using Firecloud.Protocol;
 namespace Firecloud.Actors.Storage;
 
 /// <summary>
-/// A store that is open, as its owner has it: the state machines read and write records, the owner syncs, watches the disk and
-/// closes.
+/// Represents an open store from the perspective of the actor that owns it. State machines only read and write records, while the
+/// owner also syncs the store, monitors the disk and disposes of the store.
 /// </summary>
 internal interface IOpenStore : IRecordStore, IDisposable
 {
-    /// <summary>Why there is nothing of an earlier start here, for people: a clause that follows "this node".</summary>
+    /// <summary>
+    /// Gets a human-readable reason why the store has no data from an earlier run. The text is a clause that follows the words
+    /// "this node".
+    /// </summary>
     string WhyEmpty { get; }
 
     /// <summary>
-    /// Number of the newest batch that is synced; it only grows. 0 where nothing outlives the process. From any thread.
+    /// Gets the number of the most recently synced batch, or 0 if the store is not durable. The value never decreases and can be
+    /// read from any thread.
     /// </summary>
     ulong SyncedBatch => 0;
 
-    /// <summary>Keys held, tombstones included.</summary>
+    /// <summary>Gets the number of stored keys, including tombstones.</summary>
     long Count { get; }
 
-    /// <summary>Makes everything written so far durable.</summary>
-    /// <returns>Completes when it is; already completed where nothing has to be waited for.</returns>
+    /// <summary>Makes all previous writes durable.</summary>
+    /// <returns>
+    /// A task that completes when the writes are durable. The task is already complete if there is nothing to sync.
+    /// </returns>
     ValueTask SyncAsync();
 
-    /// <summary>Looks after the disk; the owner calls it a few times per second, also when nothing is written.</summary>
-    /// <returns>How much room there is.</returns>
+    /// <summary>
+    /// Checks the disk space and performs periodic maintenance. The owner calls this method several times per second, even when
+    /// nothing is written.
+    /// </summary>
+    /// <returns>The current disk space status.</returns>
     StoreRoom Poll();
 
-    /// <summary>Bytes on disk, and those of them that wait to be merged.</summary>
+    /// <summary>Returns the size of the store on disk and the number of bytes that await compaction.</summary>
     (long SizeBytes, long ToMergeBytes) Size() => default;
 
-    /// <summary>Begins to read everything in the background, over and over, to find damage before it is needed.</summary>
-    /// <param name="failed">Called once, on another thread, with what was found.</param>
+    /// <summary>
+    /// Starts a background scrub that repeatedly reads the entire store, so that corruption is detected before the data is
+    /// needed.
+    /// </summary>
+    /// <param name="failed">A callback that is invoked once, on another thread, with the error that the scrub found.</param>
     void StartScrub(Action<Exception> failed);
 
-    /// <summary>What is stored can't be trusted: never use it again, now or after a restart. Only disposal follows.</summary>
-    /// <param name="reason">What was found, for people.</param>
+    /// <summary>
+    /// Marks the store as untrustworthy, so that it is never used again, even after a restart. The caller may only dispose of the
+    /// store afterwards.
+    /// </summary>
+    /// <param name="reason">A human-readable description of the problem.</param>
     void Abandon(string reason);
 }

@@ -3,24 +3,29 @@ using Firecloud.Protocol;
 namespace Firecloud.Actors.Storage;
 
 /// <summary>
-/// Where the records of one leaf of a hash tree are: a table with open addressing and linear probing (Knuth, The Art of Computer
-/// Programming, vol. 3, 6.4). Eight bytes for each place, at most three quarters of them in use.
+/// Maps the keys of one Merkle tree leaf to the addresses of their records. The index is a hash table with open addressing and
+/// linear probing (Knuth, The Art of Computer Programming, vol. 3, section 6.4). Each slot takes eight bytes, and the maximum
+/// load factor is 0.75.
 /// </summary>
-/// <param name="heap">What the places are in.</param>
-/// <remarks>Whoever likes can make keys for one leaf, but not for one place in it: <see cref="FloodProof"/>.</remarks>
+/// <param name="heap">The record heap that the addresses refer to.</param>
+/// <remarks>
+/// An attacker can construct keys that fall into the same leaf, but not keys that collide in this table, because the table uses
+/// <see cref="FloodProof"/>.
+/// </remarks>
 internal sealed class LeafIndex(RecordHeap heap)
 {
-    private const int PlaceBits = 40; // above them 24 bits of the key's hash, so that few other keys are looked at
+    // The upper 24 bits of a slot hold part of the key's hash, which avoids most key comparisons.
+    private const int PlaceBits = 40;
 
-    private ulong[] _slots = new ulong[4]; // 0 is free
+    private ulong[] _slots = new ulong[4]; // The value 0 marks an empty slot.
 
-    /// <summary>Records.</summary>
+    /// <summary>Gets the number of records in the index.</summary>
     public int Count { get; private set; }
 
-    /// <summary>Where they are, in no order.</summary>
+    /// <summary>Gets the heap addresses of all records, in no particular order.</summary>
     public IEnumerable<long> Places => _slots.Where(s => s != 0).Select(PlaceOf);
 
-    /// <summary>The slot of a key; -1 where it has none.</summary>
+    /// <summary>Returns the slot of a key, or -1 if the key is not in the index.</summary>
     public int Find(Key key)
     {
         var hash = HashOf(key);
@@ -33,15 +38,15 @@ internal sealed class LeafIndex(RecordHeap heap)
         return -1;
     }
 
-    /// <summary>The place in a slot.</summary>
-    /// <param name="slot">One that <see cref="Find"/> gave, with nothing added or removed since.</param>
+    /// <summary>Gets or sets the heap address that is stored in a slot.</summary>
+    /// <param name="slot">A slot returned by <see cref="Find"/>. Adding or removing a key invalidates the slot.</param>
     public long this[int slot]
     {
         get => PlaceOf(_slots[slot]);
         set => _slots[slot] = Pack(_slots[slot] >> PlaceBits, value);
     }
 
-    /// <summary>Adds a key that has no slot.</summary>
+    /// <summary>Adds a key that is not yet in the index.</summary>
     public void Add(Key key, long place)
     {
         Count++;
@@ -50,7 +55,10 @@ internal sealed class LeafIndex(RecordHeap heap)
         Insert(Pack(HashOf(key), place));
     }
 
-    /// <summary>Frees a slot. What follows moves up, so that no search ends at the gap (Algorithm R).</summary>
+    /// <summary>
+    /// Removes the entry in a slot and shifts later entries back, so that no probe sequence ends early at the gap (Knuth's
+    /// Algorithm R).
+    /// </summary>
     public void RemoveAt(int slot)
     {
         Count--;
@@ -58,7 +66,7 @@ internal sealed class LeafIndex(RecordHeap heap)
         for (var next = (slot + 1) & mask; _slots[next] != 0; next = (next + 1) & mask)
         {
             if (((next - HomeOf(_slots[next] >> PlaceBits)) & mask) < ((next - slot) & mask))
-                continue; // a search for it begins behind the gap
+                continue; // This entry must stay because its probe sequence starts after the gap.
             _slots[slot] = _slots[next];
             slot = next;
         }
@@ -85,10 +93,10 @@ internal sealed class LeafIndex(RecordHeap heap)
         _slots[i] = packed;
     }
 
-    // Where a search begins: the hash as a part of the table, of whatever size.
+    // Returns the first slot of the probe sequence by scaling the hash to the size of the table.
     private int HomeOf(ulong hash) => (int)(hash * (ulong)_slots.Length >> (64 - PlaceBits));
 
-    // All of the hash counts: the last byte of a key may be in its lowest bits only.
+    // Mixes all bits of the hash code, because the last byte of a key may affect only the lowest bits.
     internal static ulong HashOf(Key key) => unchecked((uint)key.GetHashCode() * 0x9E3779B1u) >> (PlaceBits - 32);
 
     private static long PlaceOf(ulong packed) => (long)(packed & ((1UL << PlaceBits) - 1));

@@ -1,35 +1,41 @@
-// LeafJournal.cs - the hash trees' leaves on disk, without a row written for every record.
+// The journal persists the Merkle tree leaves without writing an extra row for every record. Each batch writes all the leaves
+// that it changes into a single row of a fixed-size ring of rows.
 //
-// ROWS     a batch writes all leaves that it changes into one row, of a ring of rows that are used again and again.
-// LEAVES   a leaf gets a row of its own when the last row of the ring that has it is overwritten: under load almost never, as the
-//          leaf has changed again since. Its own row says which batch wrote it; what the ring has of it from earlier batches does
-//          not count.
-// WATCH    used by the thread that syncs; loaded before that begins.
+// A leaf gets a dedicated row only when the last ring row that contains the leaf is overwritten. This is rare under load, because
+// the leaf has usually changed again by then. A dedicated row records the batch that wrote it and supersedes ring entries from
+// earlier batches.
+//
+// The journal is loaded before the sync thread starts and is used only by that thread afterwards.
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>What is kept of a leaf.</summary>
-/// <param name="Hash">Of its records.</param>
-/// <param name="Count">Of its keys.</param>
+/// <summary>The persisted state of a Merkle tree leaf.</summary>
+/// <param name="Hash">The combined hash of the records in the leaf.</param>
+/// <param name="Count">The number of keys in the leaf.</param>
 internal readonly record struct LeafState(ulong Hash, int Count);
 
 /// <summary>
-/// Writes leaves, and finds the newest state of each. A leaf's place is its shard times the leaves of a shard, and the leaf.
+/// Persists Merkle tree leaves and restores the latest state of each leaf. A leaf's index is its shard times the number of leaves
+/// per shard, plus its position in the shard.
 /// </summary>
 internal sealed class LeafJournal
 {
     private readonly int _mostInRow;
-    private readonly LeafState[] _leaves; // as the batches so far left them
-    private readonly ulong[] _rowOf; // the batch whose row has it; 0: its own row, or none
-    private readonly ulong[] _ownOf; // the batch that wrote its own row; 0 for none
+    private readonly LeafState[] _leaves; // Holds the state of each leaf after the most recent batch.
+    // For each leaf, the batch whose ring row holds the leaf's latest state, or 0 if no ring row does.
+    private readonly ulong[] _rowOf;
+    // For each leaf, the batch that wrote the leaf's dedicated row, or 0 if there is no such row.
+    private readonly ulong[] _ownOf;
     private readonly (ulong Batch, int[] Places)[] _ring;
 
-    /// <summary>Nothing is known of any leaf.</summary>
-    /// <param name="shards">Number of shards.</param>
-    /// <param name="rows">Of the ring. It must not shrink.</param>
-    /// <param name="mostInRow">A batch that changes more leaves gives each its own row: else the ring might hold as much as a
-    /// store.</param>
+    /// <summary>Creates a journal in which all leaves are empty.</summary>
+    /// <param name="shards">The number of shards in the cluster.</param>
+    /// <param name="rows">The number of rows in the ring. The number must never decrease for an existing store.</param>
+    /// <param name="mostInRow">
+    /// The maximum number of leaves in a ring row. A batch that changes more leaves writes dedicated rows instead, which bounds
+    /// the size of the ring.
+    /// </param>
     public LeafJournal(int shards, int rows, int mostInRow)
     {
         var places = shards * HashTree.Leaves;
@@ -38,13 +44,13 @@ internal sealed class LeafJournal
         Array.Fill(_ring, (0ul, []));
     }
 
-    /// <summary>Each leaf as the batches so far left it.</summary>
+    /// <summary>Gets the state of each leaf after the most recent batch.</summary>
     public ReadOnlySpan<LeafState> Leaves => _leaves;
 
-    /// <summary>Writes what a batch changed.</summary>
-    /// <param name="changed">The leaves by place.</param>
-    /// <param name="batch">Its number.</param>
-    /// <param name="to">The batch.</param>
+    /// <summary>Adds the rows for the changed leaves to a write batch.</summary>
+    /// <param name="changed">The new state of each changed leaf, by leaf index.</param>
+    /// <param name="batch">The sequence number of the batch.</param>
+    /// <param name="to">The write batch that receives the rows.</param>
     public void Fill(Dictionary<int, LeafState> changed, ulong batch, RocksBatch to)
     {
         if (changed.Count == 0)
@@ -68,8 +74,8 @@ internal sealed class LeafJournal
         WriteRow(slot.Places, batch, to);
     }
 
-    /// <summary>Takes what a folder has.</summary>
-    /// <exception cref="DamagedStoreException">It is not what was written.</exception>
+    /// <summary>Loads the state of all leaves from a store.</summary>
+    /// <exception cref="DamagedStoreException">A stored row fails its checksum.</exception>
     public void Load(RocksFolder folder, int members, int shards)
     {
         foreach (var (key, value) in folder.Scan(RocksLayout.KeyOf(RocksTable.Leaf)))
@@ -77,7 +83,7 @@ internal sealed class LeafJournal
             var (state, batch) = folder.Parse(key, value, members, shards, (ref r) => (ReadState(ref r), r.Varint()));
             var at = RocksLayout.ShardOf(key) * HashTree.Leaves + key[^1];
             if (!IsPlace(at))
-                throw RocksErrors.OfUnknown($"A leaf of shard {RocksLayout.ShardOf(key)}", $"there are {shards} shards.");
+                throw RocksErrors.OfUnknown($"A leaf of shard {RocksLayout.ShardOf(key)}", $"the store has only {shards} shards.");
             (_leaves[at], _ownOf[at]) = (state, batch);
         }
         foreach (var (key, value) in folder.Scan(RocksLayout.KeyOf(RocksTable.Leaves)))
@@ -104,7 +110,7 @@ internal sealed class LeafJournal
         {
             var at = reader.Number();
             if (!IsPlace(at))
-                throw new MalformedBytesException($"Leaf {at} of {_leaves.Length}.");
+                throw new MalformedBytesException($"The leaf index {at} is out of range, because the store has {_leaves.Length} leaves.");
             leaves[i] = (at, ReadState(ref reader));
         }
         return (batch, leaves);

@@ -2,20 +2,24 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>Keeps everything in memory only: a restart loses it, and the replica stays out until it has recovered.</summary>
+/// <summary>
+/// Stores records in memory only. All data is lost on restart, and the replica then cannot vote until it has recovered from the
+/// other members.
+/// </summary>
 internal sealed class MemoryRecordStore : IOpenStore
 {
     private readonly RecordHeap _heap = new();
-    private readonly LeafIndex?[] _records; // by shard and leaf: an exchange asks for one leaf's keys
+    // Records are indexed by shard and Merkle tree leaf, because anti-entropy requests the keys of one leaf at a time.
+    private readonly LeafIndex?[] _records;
     private readonly HashTree[] _trees;
     private readonly Ballot[] _promised;
     private readonly EntryVersion[] _dropped;
-    private readonly Dictionary<Key, int> _tombstones = []; // key to shard
+    private readonly Dictionary<Key, int> _tombstones = []; // Maps the key of each tombstone to its shard.
     private readonly SortedSet<(long At, Key Key)> _expiring = new(Comparer<(long At, Key Key)>.Create(Compare));
 
     /// <summary>Creates an empty store.</summary>
-    /// <param name="shards">Number of shards of the cluster.</param>
-    /// <param name="members">Number of members.</param>
+    /// <param name="shards">The number of shards in the cluster.</param>
+    /// <param name="members">The number of members in the cluster.</param>
     public MemoryRecordStore(int shards, int members)
     {
         _records = new LeafIndex?[shards * HashTree.Leaves];
@@ -27,10 +31,13 @@ internal sealed class MemoryRecordStore : IOpenStore
         Lives = new Lives(members);
     }
 
-    /// <summary>For tests of what else guards against it: records may lie above their shard's promise.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a record's ballot may exceed its shard's promise. Tests set this property to exercise the
+    /// redundant checks of that invariant.
+    /// </summary>
     internal bool MayOutrankPromises { get; init; }
 
-    /// <summary>For tests: bytes of the arrays that hold the records.</summary>
+    /// <summary>Gets the total size of the arrays that hold the records, in bytes. Only tests read this property.</summary>
     internal long HeapBytes => _heap.Bytes;
 
     /// <inheritdoc/>
@@ -97,7 +104,8 @@ internal sealed class MemoryRecordStore : IOpenStore
     {
         if (most == 0)
             return [];
-        // The last one is first, to give way to another. Keys that are not told are not copied: there may be a million.
+        // A bounded max-heap keeps the smallest keys. Only the keys that are returned are copied, because a leaf may hold a
+        // million keys.
         var found = new PriorityQueue<long, long>(
             Comparer<long>.Create((left, right) => _heap.KeyAt(right).SequenceCompareTo(_heap.KeyAt(left)))
         );
@@ -179,7 +187,7 @@ internal sealed class MemoryRecordStore : IOpenStore
         leaf.RemoveAt(slot);
     }
 
-    // One segment at most, so that no write waits long for it.
+    // Compacts at most one heap segment per call, so that no write is delayed for long.
     private void Tidy()
     {
         if (_heap.FindSparse() is not (var segment and > 0))

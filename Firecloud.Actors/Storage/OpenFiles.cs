@@ -2,26 +2,32 @@ using System.Globalization;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>Files that the system lets this process have open at a time. Every connection is one too, and where they have taken
-/// all, the store can't open its next table, and the node ends its votes. So the store's part is set aside.</summary>
+/// <summary>
+/// Reports the process's limit on open file descriptors and reserves a share for the store. Without the reservation, client
+/// connections could use all descriptors, the store would fail to open a table file, and the node would stop voting.
+/// </summary>
 internal static class OpenFiles
 {
-    /// <summary>Tables that a store keeps open at most: a quarter of what is allowed, and no more than are of use.</summary>
+    /// <summary>
+    /// Gets the maximum number of table files that a store keeps open, which is a quarter of the process limit, clamped to the
+    /// range 20 to 512.
+    /// </summary>
     public static int OfStore { get; } = (int)Math.Clamp(Limit() / 4, 20, 512);
 
     /// <summary>
-    /// How many are allowed (ulimit -n); <see cref="int.MaxValue"/> where the system does not tell (not Linux).
+    /// Returns the soft limit on open files (<c>ulimit -n</c>), or <see cref="int.MaxValue"/> if the limit is unknown, as on
+    /// systems other than Linux.
     /// </summary>
     public static long Limit()
     {
-        // Max open files            1024                 524288               files
+        // The line has the format "Max open files  1024  524288  files", with the soft limit first.
         const string name = "Max open files";
         var line = Lines("/proc/self/limits").FirstOrDefault(l => l.StartsWith(name, StringComparison.Ordinal));
         var soft = line?[name.Length..].Split(' ', StringSplitOptions.RemoveEmptyEntries)[0];
         return long.TryParse(soft, CultureInfo.InvariantCulture, out var limit) ? limit : int.MaxValue;
     }
 
-    /// <summary>How many are open now; 0 where the system does not tell.</summary>
+    /// <summary>Returns the number of open file descriptors, or 0 if the number is unknown.</summary>
     public static int InUse()
     {
         try

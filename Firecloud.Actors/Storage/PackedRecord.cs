@@ -1,18 +1,18 @@
-// PackedRecord.cs - a record as it is in memory. Nobody else sees these bytes, so they may change with any version.
+// This encoding is never persisted or sent over the network, so it may change in any release.
 //
-// Most records are as a plain put left them. Of those only version, request and value are written; the others are as on disk
-// (RecordCodec.cs).
+// Most records are the result of a plain blind Put, for which only the version, the request ID and the value are encoded. All
+// other records use the on-disk encoding of RecordCodec.
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>A record with its mark "heard", to bytes and back.</summary>
+/// <summary>Encodes and decodes a record and its unaccepted flag in the compact in-memory format.</summary>
 internal static class PackedRecord
 {
-    private const byte OfBlindPut = 0x80; // no flag of RecordCodec
+    private const byte OfBlindPut = 0x80; // RecordCodec does not use this bit.
 
-    /// <param name="writer">Where to.</param>
-    /// <param name="stored">One that is held, with its value.</param>
+    /// <param name="writer">The writer that receives the encoded record.</param>
+    /// <param name="stored">The record to encode, which must exist and include its value.</param>
     public static void Write(ByteWriter writer, in StoredRecord stored)
     {
         var record = stored.Record;
@@ -27,7 +27,7 @@ internal static class PackedRecord
         writer.Bytes(record.Value);
     }
 
-    /// <summary>Reads what <see cref="Write"/> wrote.</summary>
+    /// <summary>Decodes a record that <see cref="Write"/> encoded.</summary>
     public static StoredRecord Read(ref ByteReader reader)
     {
         if (reader.Next < OfBlindPut)
@@ -36,14 +36,14 @@ internal static class PackedRecord
         return new StoredRecord(Record.OfBlindPut(reader.Version(), reader.Id(), reader.Bytes()), isHeard);
     }
 
-    /// <summary>The same, but only the version: both forms begin with their flags and with it.</summary>
+    /// <summary>Decodes only the version of a record. Both encodings start with a flags byte followed by the version.</summary>
     public static EntryVersion ReadVersion(ref ByteReader reader)
     {
         reader.Byte();
         return reader.Version();
     }
 
-    /// <summary>The same, but only what is asked at each write.</summary>
+    /// <summary>Decodes only the metadata of a record, which every write needs.</summary>
     public static RecordFacts ReadFacts(ref ByteReader reader, Key key)
     {
         if (reader.Next < OfBlindPut)

@@ -1,30 +1,36 @@
-// RecordCache.cs - the records of keys that were used lately: whoever writes a key looks at its record first.
+// Recently used records are cached because every write first reads the key's current record.
 //
-// They are bytes in one array that is written round and round, so the garbage collector has nothing to keep or to move. A table
-// says where each key is; of four keys alike in a part of their hash it forgets the oldest.
-// SOURCE   circular log and lossy index: Lim, Han, Andersen, Kaminsky: "MICA", NSDI 2014.
+// The records are serialized into one circular byte array, so that the garbage collector has no objects to trace or move. A
+// four-way set-associative index locates each key and evicts the oldest entry of a set. The circular log and lossy index follow
+// Lim, Han, Andersen and Kaminsky, "MICA", NSDI 2014.
 using System.Buffers.Binary;
 using System.Numerics;
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>Knows a key's newest record, or that there is none, or nothing of the key.</summary>
-/// <param name="bytes">For records; rounded down to a power of two, at least 4096. The table takes an eighth more.</param>
+/// <summary>Caches the latest record of recently used keys, including the fact that a key has no record.</summary>
+/// <param name="bytes">
+/// The size of the record log in bytes, at least 4096. The size is rounded down to a power of two, and the index adds one eighth.
+/// </param>
 internal sealed class RecordCache(int bytes)
 {
     private const int Ways = 4;
     private const int BytesPerSlot = 128;
-    private const int HeadBytes = 4; // the length of what follows: the key, and the record unless there is none
-    private const int UnitBytes = 32; // a record that grows a little stays in its place
-    private const int LeastRecords = 512; // a larger one would push out too many others
+    // The header holds the length of the entry, which consists of the key and, if one exists, the record.
+    private const int HeadBytes = 4;
+    // Entries are padded to this size, so that a record that grows slightly can be updated in place.
+    private const int UnitBytes = 32;
+    // The log must fit this many records, so that one large record cannot evict many others.
+    private const int LeastRecords = 512;
 
     private readonly byte[] _log = GC.AllocateUninitializedArray<byte>(1 << BitOperations.Log2((uint)bytes), pinned: true);
     private readonly Slot[] _slots = new Slot[(1 << BitOperations.Log2((uint)bytes)) / BytesPerSlot];
     private readonly ByteWriter _writer = new(Votes.MaxMembers, 0);
-    private long _end = UnitBytes; // counts all bytes that were ever taken; no place is 0
+    // The write position only increases. It starts above 0 because position 0 marks an empty slot.
+    private long _end = UnitBytes;
 
-    /// <summary>Finds a key's newest record.</summary>
+    /// <summary>Gets the latest record of a key. Returns false if the key is not cached.</summary>
     public bool TryGet(Key key, out StoredRecord stored)
     {
         var isKnown = TryFind(key, out var reader);
@@ -32,7 +38,9 @@ internal sealed class RecordCache(int bytes)
         return isKnown;
     }
 
-    /// <summary>The same, without making an object of it.</summary>
+    /// <summary>
+    /// Gets the metadata of a key's latest record without allocating the record. Returns false if the key is not cached.
+    /// </summary>
     public bool TryGetFacts(Key key, out RecordFacts facts)
     {
         var isKnown = TryFind(key, out var reader);
@@ -40,7 +48,7 @@ internal sealed class RecordCache(int bytes)
         return isKnown;
     }
 
-    /// <summary>Notes a key's newest record; nothing is known any more of a key whose record is too large.</summary>
+    /// <summary>Caches the latest record of a key. If the record is too large to cache, the key is evicted instead.</summary>
     public void Set(Key key, in StoredRecord stored)
     {
         ref var slot = ref SlotFor(key);
@@ -68,7 +76,8 @@ internal sealed class RecordCache(int bytes)
         return !reader.AtEnd && reader.Span().SequenceEqual(key.Span);
     }
 
-    // That of its hash, else the oldest. Other bits choose them than choose shard and leaf, or the keys of one would share a few.
+    // Returns the slot with the key's hash, or else the oldest slot in the set. The set is selected by other hash bits than the
+    // shard and the leaf, so that the keys of one leaf are spread over all sets.
     private ref Slot SlotFor(Key key)
     {
         var ways = _slots.AsSpan((int)(key.Hash >> 14 & (uint)(_slots.Length / Ways - 1)) * Ways, Ways);

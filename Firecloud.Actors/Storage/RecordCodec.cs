@@ -1,16 +1,18 @@
-// RecordCodec.cs - a record as it is on disk: docs/storage-format.md has the layout, GoldenRowsTests some bytes of it.
+// The on-disk record layout is specified in docs/storage-format.md and verified by GoldenRowsTests.
 //
-// What replicas send each other looks alike and is apart from this (Wire/ReplicaCodec): a message may get another form with the
-// next version of the protocol, while what is on disk stays until a new format of the store. Only the list of writers is the
-// same bytes in both (Wire/PackedWriters).
+// The wire encoding in ReplicaCodec is similar but deliberately separate, because messages may change with a new protocol
+// version, whereas stored bytes change only with a new storage format. Only the encoding of the deduplication list is shared.
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>A record with its mark "heard", to bytes and back.</summary>
+/// <summary>Encodes and decodes a record and its unaccepted flag in the on-disk format.</summary>
 internal static class RecordCodec
 {
-    /// <summary>Of the first byte: the record was only heard of. The version follows it.</summary>
+    /// <summary>
+    /// The bit in the leading flags byte that marks a record as unaccepted, which means that recovery or repair copied the
+    /// record.
+    /// </summary>
     public const byte HeardFlag = (byte)Parts.Heard;
 
     [Flags]
@@ -27,8 +29,8 @@ internal static class RecordCodec
         All = 127,
     }
 
-    /// <param name="writer">Where to.</param>
-    /// <param name="stored">One that is held, with its value.</param>
+    /// <param name="writer">The writer that receives the encoded record.</param>
+    /// <param name="stored">The record to encode, which must exist and include its value.</param>
     public static void Write(ByteWriter writer, in StoredRecord stored)
     {
         var record = stored.Record;
@@ -46,15 +48,15 @@ internal static class RecordCodec
         record.PackedWriters.WriteTo(writer);
     }
 
-    /// <exception cref="MalformedBytesException">They are of another form.</exception>
+    /// <exception cref="MalformedBytesException">The bytes are not a valid record.</exception>
     public static StoredRecord Read(ref ByteReader reader)
     {
         var parts = (Parts)reader.Flags((byte)Parts.All);
         if (!Has(Parts.Held))
-            throw new MalformedBytesException("A record that is not held.");
+            throw new MalformedBytesException("The stored record does not have its Exists flag set.");
         var version = reader.Version();
         if (version.IsNone)
-            throw new MalformedBytesException("A record without a version.");
+            throw new MalformedBytesException("The stored record has no version.");
         var leaseMs = 0L;
         var record = new Record
         {
@@ -72,7 +74,7 @@ internal static class RecordCodec
         bool Has(Parts part) => (parts & part) != 0;
     }
 
-    /// <summary>What else rests on a record, without reading all of it.</summary>
+    /// <summary>Decodes only the metadata of a record, without allocating the record.</summary>
     public static RecordFacts ReadFacts(ref ByteReader reader, Key key)
     {
         var parts = (Parts)reader.Byte();

@@ -1,47 +1,52 @@
-// RecordHeap.cs - records in memory, each as one block of bytes, many to an array: what a replica holds is millions of them, and
-// as objects they took twice the room and made each collection of garbage look at all that was written since the last.
+// A replica holds millions of records. As individual objects, the records took twice the memory and made each garbage collection
+// scan everything written since the previous collection. The heap therefore serializes records into blocks within large byte
+// arrays, called segments.
 //
-// WATCH    a block ends only when its segment is cleared. So whoever removes looks for a sparse segment now and then, moves what
-//          is still in use out of it, and clears it (as log-structured file systems do: Rosenblum and Ousterhout 1991).
+// The space of a removed block is reclaimed only when its segment is cleared. The caller must periodically find a sparse segment,
+// move the live blocks out and clear the segment, as in a log-structured file system (Rosenblum and Ousterhout, 1991).
 using System.Buffers.Binary;
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>Blocks of bytes that are records with their keys. A place is a number above 0 and below 2^40.</summary>
+/// <summary>
+/// Stores records and their keys as blocks of bytes. Each record is identified by an address that is greater than 0 and less than
+/// 2^40.
+/// </summary>
 internal sealed class RecordHeap
 {
     /// <summary>
-    /// Bytes of key and values up to which a record becomes a block. Larger ones stay objects: to copy them would cost more than
-    /// it saves.
+    /// The maximum combined size of key and values, in bytes, for a record to be serialized into a block. Larger records are kept
+    /// as objects, because copying them would cost more than it saves.
     /// </summary>
     internal const int MostPacked = 4096;
 
     private const int UnitBytes = 8;
-    private const int SegmentBits = 15; // of a place: 32,768 units, 256 KiB
-    private const int LeastSegmentBytes = 2 * MostPacked; // any block fits, with all that is no key and no value
-    private const int HeadBytes = 2; // the length of the block, in units
+    // The low bits of an address are the offset within a segment, which holds 32,768 units (256 KiB).
+    private const int SegmentBits = 15;
+    private const int LeastSegmentBytes = 2 * MostPacked; // This size fits the largest block, including its metadata.
+    private const int HeadBytes = 2; // The header holds the length of the block in units.
     private const long ObjectBit = 1L << 39;
 
-    // Segment 0 is nobody's, so that no place is 0.
+    // Segment 0 is never used, so that no valid address is 0.
     private readonly List<Segment> _segments = [new Segment([])];
     private readonly Stack<int> _freeSegments = new();
     private readonly List<(Key Key, StoredRecord Stored)> _objects = [];
     private readonly Stack<int> _freeObjects = new();
     private readonly ByteWriter _writer = new(Votes.MaxMembers, 0);
-    private byte[]? _spare; // of the last segment that was cleared
+    private byte[]? _spare; // The array of the most recently cleared segment is kept for reuse.
     private int _current;
     private long _used;
     private long _unused;
 
-    /// <summary>Bytes of all segments.</summary>
+    /// <summary>Gets the total size of all segments, in bytes.</summary>
     public long Bytes => _segments.Sum(s => (long)s.Bytes.Length);
 
-    /// <summary>Keeps a record.</summary>
-    /// <param name="key">Its key.</param>
-    /// <param name="stored">One that is held, with its value.</param>
-    /// <param name="before">The place that is not needed any more; 0 for none.</param>
-    /// <returns>Its place.</returns>
+    /// <summary>Stores a record, replacing the previous record of the key if there is one.</summary>
+    /// <param name="key">The key of the record.</param>
+    /// <param name="stored">The record to store, which must exist and include its value.</param>
+    /// <param name="before">The address of the record to replace, or 0 if there is none.</param>
+    /// <returns>The address of the stored record.</returns>
     public long Put(Key key, in StoredRecord stored, long before)
     {
         var record = stored.Record;
@@ -57,7 +62,7 @@ internal sealed class RecordHeap
         PackedRecord.Write(_writer, stored);
         var block = _writer.Written;
         var units = (block.Length + UnitBytes - 1) / UnitBytes;
-        // In the same place where it fits without much waste.
+        // Reuse the existing block if the record fits without wasting much space.
         var held = before == 0 || IsObject(before) ? 0 : UnitsAt(before);
         if (units > held || units < held - 1 - held / 8)
         {
@@ -71,8 +76,8 @@ internal sealed class RecordHeap
         return before;
     }
 
-    /// <summary>Gives up a record.</summary>
-    /// <param name="place">Its place; 0 for none.</param>
+    /// <summary>Removes a record and marks its space as unused.</summary>
+    /// <param name="place">The address of the record. The method does nothing if the address is 0.</param>
     public void Remove(long place)
     {
         if (IsObject(place))
@@ -89,10 +94,12 @@ internal sealed class RecordHeap
         }
     }
 
-    /// <summary>The key of a record; until the next <see cref="Put"/>.</summary>
+    /// <summary>
+    /// Returns the key of the record at an address. The span is valid until the next call to <see cref="Put"/>.
+    /// </summary>
     public ReadOnlySpan<byte> KeyAt(long place) => IsObject(place) ? ObjectAt(place).Key.Span : ReaderAt(place).Span();
 
-    /// <summary>A record.</summary>
+    /// <summary>Decodes the record at an address.</summary>
     public StoredRecord Read(long place)
     {
         if (IsObject(place))
@@ -101,7 +108,7 @@ internal sealed class RecordHeap
         return PackedRecord.Read(ref reader);
     }
 
-    /// <summary>The version of a record.</summary>
+    /// <summary>Returns the version of the record at an address.</summary>
     public EntryVersion VersionAt(long place)
     {
         if (IsObject(place))
@@ -110,9 +117,9 @@ internal sealed class RecordHeap
         return PackedRecord.ReadVersion(ref reader);
     }
 
-    /// <summary>What else rests on a record.</summary>
-    /// <param name="place">Its place.</param>
-    /// <param name="key">Its key.</param>
+    /// <summary>Returns the metadata of the record at an address.</summary>
+    /// <param name="place">The address of the record.</param>
+    /// <param name="key">The key of the record.</param>
     public RecordFacts FactsAt(long place, Key key)
     {
         if (IsObject(place))
@@ -121,9 +128,7 @@ internal sealed class RecordHeap
         return PackedRecord.ReadFacts(ref reader, key);
     }
 
-    /// <summary>
-    /// A segment of which so little is in use that it is worth moving; 0 while less than a quarter of all is wasted.
-    /// </summary>
+    /// <summary>Returns the segment with the most unused space, or 0 if no more than a quarter of the heap is unused.</summary>
     public int FindSparse()
     {
         if (_unused <= _used / 4 || _unused < 1 << SegmentBits)
@@ -138,7 +143,7 @@ internal sealed class RecordHeap
         return sparse;
     }
 
-    /// <summary>The places of a segment, in use or not.</summary>
+    /// <summary>Enumerates the addresses of all blocks in a segment, including removed blocks.</summary>
     public IEnumerable<long> PlacesIn(int segment)
     {
         var units = 0;
@@ -150,8 +155,8 @@ internal sealed class RecordHeap
         }
     }
 
-    /// <summary>Puts a record elsewhere, as it is.</summary>
-    /// <returns>Its new place.</returns>
+    /// <summary>Copies a block unchanged to the current segment and frees the original block.</summary>
+    /// <returns>The new address of the block.</returns>
     public long Move(long place)
     {
         var units = UnitsAt(place);
@@ -161,7 +166,7 @@ internal sealed class RecordHeap
         return moved;
     }
 
-    /// <summary>Nothing of a segment is in use any more.</summary>
+    /// <summary>Releases a segment that no longer contains any live blocks.</summary>
     public void Clear(int segment)
     {
         Invariant.That(_segments[segment].InUse == 0 && segment != _current);
@@ -215,7 +220,7 @@ internal sealed class RecordHeap
         return place;
     }
 
-    // The first ones are small: most stores of tests never fill them.
+    // Starts a new segment. The first segments are small, because most stores in tests hold little data.
     private void Begin()
     {
         var bytes = (int)Math.Clamp(_used * UnitBytes, LeastSegmentBytes, UnitBytes << SegmentBits);
@@ -224,7 +229,8 @@ internal sealed class RecordHeap
             _current = _segments.Count;
             _segments.Add(null!);
         }
-        // Whole ones lie apart: collections neither move them, nor let more garbage gather because of them.
+        // Full-size segments are allocated on the pinned object heap, so that the garbage collector neither moves them nor
+        // increases its allocation budget because of them.
         var isWhole = bytes == UnitBytes << SegmentBits;
         var room = _spare?.Length == bytes ? _spare : GC.AllocateUninitializedArray<byte>(bytes, pinned: isWhole);
         (_segments[_current], _spare) = (new Segment(room), null);
@@ -234,10 +240,10 @@ internal sealed class RecordHeap
     {
         public byte[] Bytes { get; } = bytes;
 
-        /// <summary>Units given out since it was begun, from its start on.</summary>
+        /// <summary>Gets or sets the number of units that have been allocated from the start of the segment.</summary>
         public int Used { get; set; }
 
-        /// <summary>Those of them that still are somebody's.</summary>
+        /// <summary>Gets or sets the number of allocated units that belong to live records.</summary>
         public int InUse { get; set; }
     }
 }

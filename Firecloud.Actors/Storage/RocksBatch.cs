@@ -3,7 +3,10 @@ using RocksDbSharp;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>What one sync writes, as RocksDB wants it. One for all syncs of a store: nothing is allocated for a record.</summary>
+/// <summary>
+/// Builds the RocksDB write batch for one sync. A store reuses one instance for all syncs, so that adding a record allocates no
+/// memory.
+/// </summary>
 internal sealed class RocksBatch(int members, int shards) : IDisposable
 {
     private const int MostKept = 1 << 20;
@@ -16,7 +19,7 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
 
     public WriteBatch Batch { get; } = new();
 
-    /// <summary>Bytes of the whole batch.</summary>
+    /// <summary>Gets the size of the batch, in bytes.</summary>
     public long Size
     {
         get
@@ -26,7 +29,7 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
         }
     }
 
-    /// <summary>Begins anew.</summary>
+    /// <summary>Removes all entries, so that the batch can be reused.</summary>
     public void Clear()
     {
         Batch.Clear();
@@ -34,9 +37,7 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
             _value = new ByteWriter(members, shards);
     }
 
-    /// <summary>
-    /// Begins an entry; the rest of its value is to be written to what is returned, and <see cref="End"/> called.
-    /// </summary>
+    /// <summary>Starts an entry. The caller writes the payload to the returned writer and then calls <see cref="End"/>.</summary>
     public ByteWriter Begin(RocksTable table, int shard, int leaf, ReadOnlySpan<byte> key)
     {
         _keyLength = RocksLayout.PrefixLength + key.Length;
@@ -44,11 +45,11 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
             _key = new byte[2 * _keyLength];
         RocksLayout.WriteKey(_key, table, shard, leaf, key);
         _value.Reset();
-        _value.Fixed64(0); // the sum's place
+        _value.Fixed64(0); // Reserve space for the checksum.
         return _value;
     }
 
-    /// <summary>Ends the entry that was begun.</summary>
+    /// <summary>Computes the checksum of the current entry and adds the entry to the batch.</summary>
     public void End()
     {
         var key = _key.AsSpan(0, _keyLength);
@@ -56,7 +57,9 @@ internal sealed class RocksBatch(int members, int shards) : IDisposable
         Batch.Put(key, _value.Written);
     }
 
-    /// <summary>An entry that is not written often.</summary>
+    /// <summary>
+    /// Adds an entry with a checksum. This method allocates memory, so it is intended for rarely written entries.
+    /// </summary>
     public void Put(byte[] key, ByteWriter rest) => Batch.Put(key, RocksLayout.Seal(key, rest));
 
     public void Delete(byte[] key) => Batch.Delete(key);

@@ -3,22 +3,29 @@ using Firecloud.Protocol;
 namespace Firecloud.Actors.Storage;
 
 /// <summary>
-/// What was written between two syncs, each thing once, as it was last. Not changed any more once its sync has begun.
+/// Collects the changes between two syncs, keeping only the latest value of each item. An instance is not modified after its sync
+/// has started.
 /// </summary>
 internal sealed class RocksChanges
 {
-    private const int MostReused = 1024; // records
+    // A dictionary with capacity for more records than this is discarded instead of reused.
+    private const int MostReused = 1024;
 
-    /// <summary>A key's record; not held where it was removed.</summary>
-    /// <param name="Shard">The key's shard.</param>
-    /// <param name="Stored">The record as it is now.</param>
-    /// <param name="WasTombstone">True when it was a tombstone at any time before: its entry in that table goes.</param>
-    /// <param name="ExpiredBefore">When the value before all this expired, 0 for never: its entry in that table goes.</param>
+    /// <summary>A pending change to the record of a key.</summary>
+    /// <param name="Shard">The shard that contains the key.</param>
+    /// <param name="Stored">The new record. If the record does not exist, the key is deleted from the store.</param>
+    /// <param name="WasTombstone">
+    /// True if an earlier record of the key was a tombstone, so that its row in the Tombstone table may need to be deleted.
+    /// </param>
+    /// <param name="ExpiredBefore">
+    /// The expiration time of the value before these changes, or 0 if that value did not expire. The time identifies the row to
+    /// delete from the Expiry table.
+    /// </param>
     public readonly record struct Entry(int Shard, StoredRecord Stored, bool WasTombstone, long ExpiredBefore);
 
     public Dictionary<Key, Entry> Records { get; private init; } = [];
 
-    /// <summary>By place: <see cref="LeafJournal"/>.</summary>
+    /// <summary>Gets the changed Merkle tree leaves, by the leaf index that <see cref="LeafJournal"/> defines.</summary>
     public Dictionary<int, LeafState> Leaves { get; private init; } = [];
 
     public Dictionary<int, Ballot> Promised { get; } = [];
@@ -31,13 +38,16 @@ internal sealed class RocksChanges
 
     public RocksHeader? Header { get; set; }
 
-    /// <summary>Bytes of the records that were replaced or removed, about.</summary>
+    /// <summary>Gets or sets the approximate size of the records that were replaced or removed, in bytes.</summary>
     public long Garbage { get; set; }
 
-    /// <summary>Bytes on disk that a record leaves behind, about.</summary>
+    /// <summary>Estimates the number of bytes of garbage that a replaced or removed record leaves on disk.</summary>
     public static long GarbageOf(Key key, in RecordFacts before) => 100 + key.Length + before.ValueBytes;
 
-    /// <summary>One without any changes, once these are synced. It takes over the tables, unless they have grown large.</summary>
+    /// <summary>
+    /// Returns an empty change set for use after this one has been synced. The dictionaries are reused unless they have grown
+    /// large.
+    /// </summary>
     public RocksChanges Emptied()
     {
         if (Records.Capacity > MostReused)
@@ -55,13 +65,13 @@ internal sealed class RocksChanges
         && Configuration is null
         && Header is null;
 
-    /// <summary>True when nothing here changes the answer to a read of this key.</summary>
+    /// <summary>Returns true if none of these changes affects the result of reading the key.</summary>
     public bool IsSynced(int shard, Key key) => Lives is null && !Dropped.ContainsKey(shard) && !Records.ContainsKey(key);
 
-    /// <summary>True when nothing here changes what a shard has promised.</summary>
+    /// <summary>Returns true if none of these changes affects the promise of the shard.</summary>
     public bool IsPromiseSynced(int shard) => Lives is null && !Promised.ContainsKey(shard);
 
-    /// <summary>Writes all but the leaves.</summary>
+    /// <summary>Adds all changes except the Merkle tree leaves to a write batch.</summary>
     public void FillInto(RocksBatch batch)
     {
         if (Header is { } header)

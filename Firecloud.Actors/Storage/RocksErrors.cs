@@ -1,10 +1,15 @@
 namespace Firecloud.Actors.Storage;
 
-/// <summary>What an error of RocksDB means for the store. Its binding passes on the words only.</summary>
+/// <summary>
+/// Translates RocksDB errors into store exceptions. Errors are classified by message text, because the .NET binding exposes no
+/// error codes.
+/// </summary>
 internal static class RocksErrors
 {
-    /// <summary>True where bytes or files are not what was written: the store counts as lost.</summary>
-    /// <param name="message">RocksDB's message: the kind of error comes first.</param>
+    /// <summary>
+    /// Returns true if the error means that data is corrupt or files are missing, in which case the store is considered lost.
+    /// </summary>
+    /// <param name="message">The RocksDB error message, which starts with the kind of error.</param>
     public static bool IsDamage(string message)
     {
         if (message.Contains("Permission denied", StringComparison.Ordinal) || IsNewer(message))
@@ -17,16 +22,17 @@ internal static class RocksErrors
     }
 
     /// <summary>
-    /// Whoever wrote this knew what it means. To take it for damage would make a member forget a store that is whole.
+    /// Creates the exception for data that has a valid checksum but an unknown format. Such data is not reported as corrupt,
+    /// because the member would then discard an intact store.
     /// </summary>
-    /// <param name="place">Where it is.</param>
-    /// <param name="what">What is not understood.</param>
+    /// <param name="place">A description of the location of the data.</param>
+    /// <param name="what">A description of the part that could not be decoded.</param>
     public static StoreRefusedException OfUnknown(string place, string what) =>
         new(
-            $"{place} can't be read by this program, though its checksum is right: {what} A newer program wrote it. Use that one; nothing was changed."
+            $"{place} has a valid checksum but cannot be decoded: {what} A newer version of Firecloud wrote this data. Run that version. Nothing was changed."
         );
 
-    // RocksDB calls a table of a later format corrupt.
+    // RocksDB reports a table file in a newer format as corruption.
     private static bool IsNewer(string message) => message.Contains("newer version of RocksDB", StringComparison.Ordinal);
 
     public static Exception OfOpening(string folder, Exception e)
@@ -36,15 +42,15 @@ internal static class RocksErrors
             || e.Message.Contains("While lock file", StringComparison.Ordinal)
         )
         {
-            return new StoreRefusedException($"{folder} is in use, by this process or another one. Stop that one first.", e);
+            return new StoreRefusedException($"The data directory {folder} is in use by this process or another one. Stop the node that uses it first.", e);
         }
         return IsDamage(e.Message)
-            ? new DamagedStoreException($"{folder} is damaged: {e.Message}", e)
-            : new StoreRefusedException($"{folder} can't be opened: {e.Message}", e);
+            ? new DamagedStoreException($"The store in {folder} is corrupt: {e.Message}", e)
+            : new StoreRefusedException($"The store in {folder} cannot be opened: {e.Message}", e);
     }
 
     public static Exception OfReading(string place, Exception e) =>
         IsNewer(e.Message) ? OfUnknown(place, e.Message)
-        : IsDamage(e.Message) ? new DamagedStoreException($"{place} can't be read: {e.Message}", e)
-        : new StoreFailedException($"{place} can't be read: {e.Message}", e);
+        : IsDamage(e.Message) ? new DamagedStoreException($"{place} cannot be read: {e.Message}", e)
+        : new StoreFailedException($"{place} cannot be read: {e.Message}", e);
 }

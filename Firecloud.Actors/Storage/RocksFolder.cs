@@ -1,5 +1,5 @@
-// RocksFolder.cs - a folder with RocksDB in it: opened, checked whose it is, read. Everything that comes out of it passes through
-// here, so that what is damaged is named and never taken for something that is not there.
+// This class opens the RocksDB database in a data directory, verifies that it belongs to this member, and performs all reads.
+// Every read is checked here, so that corrupt data is reported with its location and is never mistaken for a missing key.
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
@@ -22,9 +22,9 @@ internal sealed class RocksFolder : IDisposable
     private readonly long _writeBuffer;
     private readonly TimeSpan _leftoversAfter;
     private readonly Stopwatch _sinceFlush = Stopwatch.StartNew();
-    private long _buffered; // bytes written since the buffer was last flushed, as far as known
+    private long _buffered; // An estimate of the bytes written since the write buffer was last flushed.
     private ulong _batches;
-    private long _garbage; // and of records that these replaced
+    private long _garbage; // An estimate of the bytes of records that were replaced since the last flush.
 
     public RocksFolder(RocksStoreOptions options, bool isReadOnly = false)
     {
@@ -45,7 +45,8 @@ internal sealed class RocksFolder : IDisposable
                 return;
             Space = new DiskSpace(_folder, options.ReserveBytes, _writeBuffer);
             if (_mark.Number < Batches)
-                _mark.Write(Batches); // what was read from the log is synced by now
+                // Opening the database has made all batches that were replayed from the log durable.
+                _mark.Write(Batches);
         }
         catch (Exception e)
         {
@@ -58,8 +59,10 @@ internal sealed class RocksFolder : IDisposable
         }
     }
 
-    /// <summary>Opens a folder. A memory that was not taken over to its end is no memory, as what is in it may have been dropped
-    /// everywhere else since: then an empty one is opened in its place.</summary>
+    /// <summary>
+    /// Opens a data directory. If the store's recovery was interrupted, the store is replaced with an empty one, because it may
+    /// contain keys whose tombstones the other members have since purged.
+    /// </summary>
     public static RocksFolder OpenWhole(RocksStoreOptions options)
     {
         var folder = new RocksFolder(options);
@@ -100,10 +103,10 @@ internal sealed class RocksFolder : IDisposable
 
     public LeafJournal Leaves { get; }
 
-    /// <summary>Buffers that wait to be flushed.</summary>
+    /// <summary>Gets a value indicating whether any write buffer is waiting to be flushed.</summary>
     public bool FlushIsDue => Property("rocksdb.num-immutable-mem-table") is not (null or "0");
 
-    /// <summary>The number of the last batch, which is synced. From any thread.</summary>
+    /// <summary>Gets the number of the most recently synced batch. This property can be read from any thread.</summary>
     public ulong Batches
     {
         get => Volatile.Read(ref _batches);
@@ -117,7 +120,7 @@ internal sealed class RocksFolder : IDisposable
         _batch.Dispose();
     }
 
-    /// <summary>Writes a batch, whole or not at all; durable when it returns.</summary>
+    /// <summary>Writes a batch atomically. The batch is durable when the method returns.</summary>
     public void Write(RocksChanges changes)
     {
         _batch.Clear();
@@ -133,7 +136,7 @@ internal sealed class RocksFolder : IDisposable
 
     public string? Property(string name) => _db.GetProperty(name);
 
-    /// <summary>Bytes of all tables, and those that wait to be merged.</summary>
+    /// <summary>Returns the total size of all table files and the number of bytes that await compaction.</summary>
     public (long SizeBytes, long ToMergeBytes) Size()
     {
         return (Number("rocksdb.total-sst-files-size"), Number("rocksdb.estimate-pending-compaction-bytes"));
@@ -141,20 +144,22 @@ internal sealed class RocksFolder : IDisposable
         long Number(string name) => long.TryParse(Property(name), CultureInfo.InvariantCulture, out var number) ? number : 0;
     }
 
-    /// <summary>Begins to flush what is in memory to a table, and does not wait for it.</summary>
+    /// <summary>Starts flushing the write buffer to a table file without waiting for the flush to complete.</summary>
     public void Flush()
     {
         if (FlushIsDue)
             return;
         var options = new FlushOptions().SetWaitForFlush(false);
-        Native.Instance.rocksdb_flushoptions_set_allow_write_stall(options.Handle, 1); // or it would wait
+        // Without this option, the call would block until the flush could run without stalling writes.
+        Native.Instance.rocksdb_flushoptions_set_allow_write_stall(options.Handle, 1);
         _db.Flush(options);
         (_buffered, _garbage) = (0, 0);
         _sinceFlush.Restart();
     }
 
     /// <summary>
-    /// The same, where something in memory has deleted enough of what is on disk, a while ago. Not while a batch is written.
+    /// Starts a flush if buffered writes have made enough data on disk obsolete and the last flush was long enough ago. This
+    /// method must not be called while a batch is being written.
     /// </summary>
     public void FlushLeftovers()
     {
@@ -162,19 +167,20 @@ internal sealed class RocksFolder : IDisposable
             Flush();
     }
 
-    // A few bytes that delete much would stay in memory until other writes fill the buffer, and what they delete would stay on
-    // disk.
+    // Flushes early if buffered writes have made much data obsolete. Otherwise small deletes would stay in the write buffer until
+    // it fills, and the deleted data would stay on disk.
     private void FlushGarbage(long written, long garbage)
     {
         _buffered += written;
         _garbage += garbage;
         if (_buffered >= _writeBuffer)
-            (_buffered, _garbage) = (0, 0); // it flushes by itself about now
+            // RocksDB flushes automatically at about this point, because the write buffer is full.
+            (_buffered, _garbage) = (0, 0);
         if (_garbage >= 2 * _writeBuffer)
             Flush();
     }
 
-    /// <summary>A value, or null where nothing is stored.</summary>
+    /// <summary>Reads and decodes the value of a key, or returns the default value if the key does not exist.</summary>
     public T? Read<T>(byte[] key, int members, int shards, Reading<T> read)
     {
         try
@@ -187,11 +193,13 @@ internal sealed class RocksFolder : IDisposable
         }
     }
 
-    /// <summary>Keys and values that begin with a prefix, in order; from the first, or from a place on.</summary>
+    /// <summary>
+    /// Enumerates the entries whose keys start with a prefix, in key order, optionally starting at a given key.
+    /// </summary>
     public IEnumerable<(byte[] Key, byte[] Value)> Scan(byte[] prefix, byte[]? from = null) =>
         Walk(prefix, from ?? prefix).Select(at => (at.Key, at.Iterator.Value()));
 
-    /// <summary>Keys that begin with a prefix, in order, from a place on.</summary>
+    /// <summary>Enumerates the keys that start with a prefix, in order, starting at a given key.</summary>
     public IEnumerable<byte[]> ScanKeys(byte[] prefix, byte[] from) => Walk(prefix, from).Select(at => at.Key);
 
     private IEnumerable<(byte[] Key, Iterator Iterator)> Walk(byte[] prefix, byte[] from)
@@ -209,7 +217,8 @@ internal sealed class RocksFolder : IDisposable
     }
 
     /// <summary>
-    /// Everything from a place on, in order, past the cache: what is read once must not push out what is needed.
+    /// Enumerates all entries in key order, starting at a given key. The scan does not fill the block cache, so that it does not
+    /// evict frequently used blocks.
     /// </summary>
     public IEnumerable<(byte[] Key, byte[] Value)> ScanAll(byte[] from)
     {
@@ -220,7 +229,7 @@ internal sealed class RocksFolder : IDisposable
         CheckEnd(iterator, from);
     }
 
-    /// <summary>Checks that a value is what was written under its key.</summary>
+    /// <summary>Verifies the checksum of a stored value, which also covers its key.</summary>
     public void Check(byte[] key, byte[] value)
     {
         try
@@ -229,14 +238,15 @@ internal sealed class RocksFolder : IDisposable
         }
         catch (MalformedBytesException e)
         {
-            throw new DamagedStoreException($"{Place(key)} is damaged. {e.Message}", e);
+            throw new DamagedStoreException($"{Place(key)} is corrupt. {e.Message}", e);
         }
     }
 
-    /// <summary>Reads the rest of a value.</summary>
-    /// <exception cref="DamagedStoreException">It is not what was written under its key.</exception>
-    /// <exception cref="StoreRefusedException">It is what was written, by a program that this one does not
-    /// understand.</exception>
+    /// <summary>Verifies the checksum of a stored value and decodes its payload.</summary>
+    /// <exception cref="DamagedStoreException">The checksum does not match.</exception>
+    /// <exception cref="StoreRefusedException">
+    /// The checksum matches, but the payload has a format that this version cannot decode.
+    /// </exception>
     public T Parse<T>(byte[] key, byte[] value, int members, int shards, Reading<T> read)
     {
         Check(key, value);
@@ -244,7 +254,7 @@ internal sealed class RocksFolder : IDisposable
         {
             var reader = new ByteReader(value.AsSpan(RocksLayout.SumLength), members, shards);
             var result = read(ref reader);
-            return reader.AtEnd ? result : throw new MalformedBytesException("Bytes are left over.");
+            return reader.AtEnd ? result : throw new MalformedBytesException("The value has unexpected trailing bytes.");
         }
         catch (MalformedBytesException e)
         {
@@ -252,7 +262,8 @@ internal sealed class RocksFolder : IDisposable
         }
     }
 
-    // An iterator that meets a damaged block ends as if there were no more keys; only its status tells.
+    // A RocksDB iterator that reaches a corrupt block stops as if there were no more keys, so its status must be checked
+    // explicitly.
     private void CheckEnd(Iterator iterator, byte[] prefix)
     {
         try
@@ -261,14 +272,14 @@ internal sealed class RocksFolder : IDisposable
         }
         catch (RocksDbException e)
         {
-            throw RocksErrors.OfReading($"{Place(prefix)} and what follows", e);
+            throw RocksErrors.OfReading($"{Place(prefix)} or a later row", e);
         }
     }
 
     private string Place(byte[] key)
     {
         if (key.Length == 0)
-            return $"The beginning of {_folder}";
+            return $"The first row in {_folder}";
         var table = (RocksTable)key[0];
         if (table == RocksTable.Expiry)
             return $"{table} {Convert.ToHexString(key)} in {_folder}";
@@ -294,8 +305,8 @@ internal sealed class RocksFolder : IDisposable
         }
         catch (Exception e) when (e is RocksDbException or MalformedBytesException)
         {
-            // The read-write open reports the error. Only it can distinguish corruption from concurrent writes by another
-            // process, because a read-only handle does not take the directory's lock.
+            // Leave the error to the read-write open. A read-only handle does not take the directory lock, so it cannot
+            // distinguish corruption from concurrent writes by another process.
         }
     }
 
@@ -310,7 +321,8 @@ internal sealed class RocksFolder : IDisposable
         );
     }
 
-    // Every store has the file, so a database without one is another program's, or lost it.
+    // Every Firecloud store has a sync marker file. A database without the file either belongs to another program or has lost the
+    // file.
     private SyncedMark CheckMark(SyncedMark? mark)
     {
         if (mark is not null)
@@ -318,10 +330,10 @@ internal sealed class RocksFolder : IDisposable
         if (_db.Get(RocksLayout.KeyOf(RocksTable.Header)) is null)
         {
             throw new StoreRefusedException(
-                $"{_folder} holds a database that is not a store of Firecloud. Name an empty folder."
+                $"{_folder} contains a database that is not a Firecloud store. Specify an empty data directory."
             );
         }
-        throw new DamagedStoreException($"{_folder} lost its file {SyncedMark.Name}: how far it was synced is not known.");
+        throw new DamagedStoreException($"The file {SyncedMark.Name} is missing from {_folder}, so the last synced batch is unknown.");
     }
 
     private void CheckEnd()
@@ -329,7 +341,7 @@ internal sealed class RocksFolder : IDisposable
         if (_mark.Number <= Batches)
             return;
         throw new DamagedStoreException(
-            $"{_folder} lost the end of its log: it ends with batch {Batches}, but batch {_mark.Number} was synced."
+            $"The write-ahead log in {_folder} is truncated: it ends with batch {Batches}, but batch {_mark.Number} was synced."
         );
     }
 
@@ -373,16 +385,16 @@ internal sealed class RocksFolder : IDisposable
     {
         CheckFormat(kept);
         if (kept.Member != mine.Member)
-            throw Refused($"belongs to member {kept.Member}, this is member {mine.Member}.");
+            throw Refused($"belongs to member {kept.Member}, but this node is configured as member {mine.Member}.");
         if (kept.Shards != mine.Shards)
-            throw Refused($"has {kept.Shards} shards, configured are {mine.Shards}; their number can't change.");
-        // Once members have changed, what the cluster decided counts, and not what the settings say.
+            throw Refused($"has {kept.Shards} shards, but {mine.Shards} are configured. The number of shards cannot be changed.");
+        // After a membership change, the stored configuration takes precedence over the votes in the settings.
         var hasChanged = _db.Get(RocksLayout.KeyOf(RocksTable.Configuration)) is not null;
         if (!hasChanged && !kept.Votes.SequenceEqual(mine.Votes))
         {
             throw Refused(
-                $"is of a cluster with votes [{string.Join(", ", kept.Votes)}], configured are [{string.Join(", ", mine.Votes)}]; "
-                    + "settings don't change them while it holds data: firecloud master move and firecloud member do. A new cluster needs a folder of its own."
+                $"belongs to a cluster with votes [{string.Join(", ", kept.Votes)}], but [{string.Join(", ", mine.Votes)}] are configured. "
+                    + "To change the votes of an existing cluster, use 'firecloud master move' or 'firecloud member'. A new cluster needs its own data directory."
             );
         }
 
@@ -392,13 +404,13 @@ internal sealed class RocksFolder : IDisposable
     private RocksHeader Found(RocksHeader mine)
     {
         foreach (var (key, _) in Scan([]))
-            throw new DamagedStoreException($"{_folder} has no header, but {Place(key)}.");
+            throw new DamagedStoreException($"The store in {_folder} has no header, although it contains the row {Place(key)}.");
         CheckEnd();
         if (!_isReadOnly)
             Write(new RocksChanges { Header = mine });
         return mine;
     }
 
-    /// <summary>Reads one value's rest.</summary>
+    /// <summary>Decodes the payload of a stored value, which is the part after the checksum.</summary>
     public delegate T Reading<out T>(ref ByteReader reader);
 }

@@ -1,11 +1,12 @@
-// RocksLayout.cs - how a store's tables become RocksDB's keys and values.
+// This file maps the store's logical tables to RocksDB keys and values. Any change to the layout requires a new format number.
 //
-//   key      table (1 byte) and then, of what belongs to a shard: shard (4, big endian), leaf (1), key
-//            of the table Expiry: time (8, big endian, its highest bit turned over), shard (4, big endian), leaf (1), key
-//   value    XXH3 64 of the rest (8, little endian), with the hash of the key as its seed; the rest
+// A key starts with the table (1 byte). Rows that belong to a shard continue with the shard (4 bytes, big-endian), the leaf (1
+// byte) and the user key. In the Expiry table, the shard is preceded by the time (8 bytes, big-endian, with the sign bit
+// inverted).
 //
-// The seed binds a value to its place: one that is found under another key does not fit there. The rests are written with
-// the primitives of docs/wire-format.md. A change of any of this is a new Format.
+// A value is a 64-bit XXH3 checksum (8 bytes, little-endian) followed by the payload, which uses the primitives in
+// docs/wire-format.md. The checksum is seeded with the hash of the key, so that a value found under the wrong key fails the
+// check.
 using System.Buffers.Binary;
 using System.IO.Hashing;
 using Firecloud.Protocol;
@@ -15,20 +16,21 @@ namespace Firecloud.Actors.Storage;
 
 internal enum RocksTable : byte
 {
-    Header = (byte)'H', // format, member, shards, votes by member, identity
-    Batch = (byte)'N', // the number of the last batch, from 1
-    Lives = (byte)'L', // one number per member
-    Configuration = (byte)'C', // what the cluster has decided of its members last
-    Promised = (byte)'P', // shard: ballot
-    Dropped = (byte)'D', // shard: version
-    Leaf = (byte)'F', // shard, leaf: hash of the leaf, number of its keys, batch that wrote it
-    Leaves = (byte)'J', // batch modulo rows: batch, leaves that it changed (LeafJournal.cs)
-    Record = (byte)'R', // shard, leaf, key: record, with the mark "heard"
-    Tombstone = (byte)'T', // shard, leaf, key: version, of records that are tombstones
-    Expiry = (byte)'E', // time, shard, leaf, key: nothing, of records whose value expires
+    Header = (byte)'H', // Holds the format, member index, shard count, votes and store identity.
+    Batch = (byte)'N', // Holds the number of the last batch, starting at 1.
+    Lives = (byte)'L', // Holds the crash vector, with one incarnation number per member.
+    Configuration = (byte)'C', // Holds the most recently installed cluster configuration.
+    Promised = (byte)'P', // Maps a shard to its promised ballot.
+    Dropped = (byte)'D', // Maps a shard to its tombstone purge watermark.
+    Leaf = (byte)'F', // Maps a shard and leaf to the leaf's hash, its key count and the batch that wrote the row.
+    // Holds the ring of LeafJournal rows, each with a batch number and the leaves that the batch changed.
+    Leaves = (byte)'J',
+    Record = (byte)'R', // Maps a shard, leaf and key to the record and its unaccepted flag.
+    Tombstone = (byte)'T', // Maps the shard, leaf and key of each tombstone to its version.
+    Expiry = (byte)'E', // Indexes expiring records by time, shard, leaf and key. The payload is empty.
 }
 
-/// <summary>What a store is and whose.</summary>
+/// <summary>The header of a store, which identifies its format, its cluster layout and the member that it belongs to.</summary>
 internal sealed record RocksHeader(ulong Format, int Member, int Shards, IReadOnlyList<int> Votes, StoreIdentity Identity);
 
 internal static class RocksLayout
@@ -42,7 +44,8 @@ internal static class RocksLayout
 
     private const byte IsRecovering = 1;
     private const byte ReplacesLost = 2;
-    private const byte CameLater = 4; // than in the first epoch: that follows at the end
+    // The member joined after the first epoch, and the header ends with the epoch in which it joined.
+    private const byte CameLater = 4;
 
     public static byte[] KeyOf(RocksTable table) => [(byte)table];
 
@@ -69,7 +72,7 @@ internal static class RocksLayout
         key.CopyTo(to[PrefixLength..]);
     }
 
-    /// <summary>A place in the table Expiry, whose order is that of the times, also of those before 1970.</summary>
+    /// <summary>Builds a key for the Expiry table. The keys sort by time, including times before 1970.</summary>
     public static byte[] ExpiryKey(long time, int shard = 0, int leaf = 0, ReadOnlySpan<byte> key = default)
     {
         var all = new byte[ExpiryPrefixLength + key.Length];
@@ -85,14 +88,14 @@ internal static class RocksLayout
 
     public static int ShardOf(ReadOnlySpan<byte> key) => BinaryPrimitives.ReadInt32BigEndian(key[1..]);
 
-    /// <summary>The shard that a row is of.</summary>
-    /// <exception cref="StoreRefusedException">There is no such shard.</exception>
+    /// <summary>Returns the shard that a row key belongs to and validates its range.</summary>
+    /// <exception cref="StoreRefusedException">The shard index is out of range.</exception>
     public static int ShardOf(ReadOnlySpan<byte> key, int shards)
     {
         var shard = ShardOf(key);
         return shard >= 0 && shard < shards
             ? shard
-            : throw RocksErrors.OfUnknown($"A row of shard {shard}", $"there are {shards} shards.");
+            : throw RocksErrors.OfUnknown($"A row of shard {shard}", $"the store has only {shards} shards.");
     }
 
     public static byte[] Seal(ReadOnlySpan<byte> key, ByteWriter rest)
@@ -104,16 +107,18 @@ internal static class RocksLayout
         return value;
     }
 
-    /// <summary>The rest of a value whose sum is right.</summary>
-    /// <exception cref="MalformedBytesException">It is not what was written under this key.</exception>
+    /// <summary>Verifies the checksum of a stored value and returns its payload.</summary>
+    /// <exception cref="MalformedBytesException">
+    /// The value is too short, or its checksum does not match the key and payload.
+    /// </exception>
     public static ReadOnlySpan<byte> Open(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value)
     {
         if (value.Length < SumLength)
-            throw new MalformedBytesException($"{value.Length} bytes, at least {SumLength} are needed.");
+            throw new MalformedBytesException($"The value has {value.Length} bytes, but the checksum alone requires {SumLength}.");
         var found = BinaryPrimitives.ReadUInt64LittleEndian(value);
         var content = value[SumLength..];
         var sum = SumOf(key, content);
-        return sum == found ? content : throw new MalformedBytesException($"Its checksum is {sum:x16}, written was {found:x16}.");
+        return sum == found ? content : throw new MalformedBytesException($"The computed checksum is {sum:x16}, but the stored checksum is {found:x16}.");
     }
 
     public static ByteWriter Header(RocksHeader header)
@@ -172,7 +177,7 @@ internal static class RocksLayout
             identity = identity with { Since = reader.Epoch() };
         return reader.AtEnd
             ? new RocksHeader(format, member, shards, votes, identity with { Founders = founders })
-            : throw new MalformedBytesException("Bytes are left over.");
+            : throw new MalformedBytesException("The header has unexpected trailing bytes.");
     }
 
     public static ByteWriter Lives(Lives lives)

@@ -1,19 +1,21 @@
-// RocksRecordStore.cs - what one replica keeps, on disk (protocol.md section 3), with RocksDB.
+// Writes are collected in memory and go to disk as one atomic batch per sync, on a dedicated thread. Writes that arrive during a
+// sync go into the next batch. Reads check the pending changes first, then the batch that is being synced, and then the disk.
 //
-// WRITES   gather in memory and go to disk as one batch per sync, whole or not at all, written and synced off the caller's
-//          thread. What is written meanwhile goes with the next sync.
-// READS    see what gathers, then what is being written, then the disk.
-// MEMORY   promises, dropped versions, lives and hash trees are held (12 bytes per leaf); records are not. A leaf's hash and
-//          number of keys are kept in the same batch as its records (LeafJournal), so that opening reads no records. And some
-//          records that were used lately.
-// WATCH    a sync that failed ends the store: RocksDB may or may not have kept the batch.
+// Promises, purge watermarks, the crash vector and the Merkle trees (12 bytes per leaf) are kept in memory, as are recently used
+// records. The hash and key count of each leaf are written in the same batch as its records, so that opening the store reads no
+// records.
+//
+// A failed sync makes the store permanently unusable, because RocksDB may or may not have kept the batch.
 using System.Runtime.InteropServices;
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>Keeps everything on disk. One folder belongs to one member, and to one process at a time.</summary>
+/// <summary>
+/// Stores the state of a replica on disk with RocksDB. A data directory belongs to one member and can be opened by only one
+/// process at a time.
+/// </summary>
 internal sealed class RocksRecordStore : IOpenStore
 {
     private readonly RocksFolder _folder;
@@ -21,18 +23,20 @@ internal sealed class RocksRecordStore : IOpenStore
     private readonly int _members;
     private readonly int _shards;
     private readonly HashTree[] _trees;
-    private readonly int[] _counts; // keys by shard and leaf
+    private readonly int[] _counts; // Holds the number of keys in each Merkle tree leaf of each shard.
     private readonly Ballot[] _promised;
     private readonly EntryVersion[] _dropped;
     private readonly TombstoneList _tombstones;
-    private long _expiresFrom = long.MinValue; // nothing that is held expires before: deleted entries there are not scanned again
+    // No stored record expires before this time, so that scans can skip the deleted index rows before it.
+    private long _expiresFrom = long.MinValue;
     private readonly long _scrubBytesPerSecond;
     private RocksHeader _header;
     private Lives _lives;
     private ConfigurationRecord? _configuration;
     private long _count;
     private RocksChanges _pending = new();
-    private RocksChanges _written = new(); // of the last sync, under way or done
+    // Holds the changes of the most recent sync, which may still be in progress.
+    private RocksChanges _written = new();
     private readonly RecordCache _cache;
     private readonly SyncThread _thread;
     private Task _sync = Task.CompletedTask;
@@ -41,10 +45,12 @@ internal sealed class RocksRecordStore : IOpenStore
     private RocksScrub? _scrub;
     private bool _disposed;
 
-    /// <summary>Opens a folder, or makes a new one.</summary>
-    /// <param name="options">Whose store it is.</param>
-    /// <exception cref="StoreRefusedException">The folder is in use, or not this member's, or the disk fails.</exception>
-    /// <exception cref="DamagedStoreException">What is needed to open it is damaged or missing.</exception>
+    /// <summary>Opens the store in a data directory, or creates a new store.</summary>
+    /// <param name="options">The options, which specify the data directory and the member that owns the store.</param>
+    /// <exception cref="StoreRefusedException">
+    /// The data directory is in use, belongs to another member, or is on a failing disk.
+    /// </exception>
+    /// <exception cref="DamagedStoreException">Data that is needed to open the store is corrupt or missing.</exception>
     public RocksRecordStore(RocksStoreOptions options)
     {
         ArgumentNullException.ThrowIfNull(options);
@@ -64,8 +70,8 @@ internal sealed class RocksRecordStore : IOpenStore
             WhyEmpty = options.WhyEmpty
                 ?? (
                     _header.Identity.ReplacesLost
-                        ? $"began anew in {_name}, where its store was lost"
-                        : $"began with an empty folder, {_name}"
+                        ? $"started with a new store in {_name} after its previous store was lost"
+                        : $"started with the empty data directory {_name}"
                 );
             _lives = Load();
             _thread = new SyncThread();
@@ -111,28 +117,33 @@ internal sealed class RocksRecordStore : IOpenStore
     public bool IsDirty => !Usable(_pending).IsEmpty;
 
     /// <summary>
-    /// True while the disk has no room for new values. Only they must wait: what is written goes to disk as ever. From any
-    /// thread.
+    /// Gets a value indicating whether the disk is too full to accept new values. The store itself still performs all writes.
+    /// This property can be read from any thread.
     /// </summary>
     public bool IsFull => _folder.Space.IsFull;
 
-    /// <summary>True while a sync might fail for lack of room: nothing should be written. From any thread.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a sync could fail for lack of disk space, in which case the caller must not write. This
+    /// property can be read from any thread.
+    /// </summary>
     public bool IsExhausted => _exhausted || _folder.Space.IsExhausted;
 
-    /// <summary>Bytes free on the disk, when last looked at. From any thread.</summary>
+    /// <summary>
+    /// Gets the number of free bytes on the disk at the most recent check. This property can be read from any thread.
+    /// </summary>
     public long FreeBytes => _folder.Space.FreeBytes;
 
-    /// <summary>Scans for tombstones.</summary>
+    /// <summary>Gets the number of times that the disk was scanned for tombstones.</summary>
     internal int TombstoneScans => _tombstones.Scans;
 
-    /// <summary>Records that were read from disk.</summary>
+    /// <summary>Gets the number of record lookups that were passed to RocksDB.</summary>
     internal long RecordsRead { get; private set; }
 
-    /// <summary>For tests: runs on the thread that syncs, before it writes.</summary>
+    /// <summary>Gets or sets a test hook that runs on the sync thread before each batch is written.</summary>
     internal Action? BeforeWrite { get; set; }
 
     /// <inheritdoc/>
-    /// <exception cref="DamagedStoreException">The record is not what was written.</exception>
+    /// <exception cref="DamagedStoreException">The stored record is corrupt.</exception>
     public StoredRecord Get(int shard, Key key)
     {
         if (Usable(_cache).TryGet(key, out var stored))
@@ -149,7 +160,7 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    /// <exception cref="DamagedStoreException">The record is not what was written.</exception>
+    /// <exception cref="DamagedStoreException">The stored record is corrupt.</exception>
     public RecordFacts GetFacts(int shard, Key key) =>
         Usable(_cache).TryGetFacts(key, out var facts) ? facts : RecordFacts.Of(key, Get(shard, key));
 
@@ -162,7 +173,7 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    /// <exception cref="DamagedStoreException">The record is not what was written.</exception>
+    /// <exception cref="DamagedStoreException">The stored record is corrupt.</exception>
     public void Forget(int shard, Key key)
     {
         var before = GetFacts(shard, key);
@@ -266,11 +277,14 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    /// <remarks>Flushes what keeps deleted values on disk, too.</remarks>
+    /// <remarks>
+    /// This method also flushes buffered deletes, so that the disk space of the deleted values can be reclaimed.
+    /// </remarks>
     public StoreRoom Poll()
     {
         Usable(_folder).Space.Look(0);
-        // A flush that failed for lack of room stops all writes until RocksDB has tried it again: room alone is not enough.
+        // After a flush fails for lack of space, RocksDB blocks all writes until it has retried the flush. The store therefore
+        // stays exhausted until no flush is pending.
         _exhausted = _folder.Space.IsExhausted || (_exhausted && _folder.FlushIsDue);
         if (_sync.IsCompleted && !_exhausted)
             _folder.FlushLeftovers();
@@ -292,13 +306,15 @@ internal sealed class RocksRecordStore : IOpenStore
     public void Abandon(string reason) => StoreFolder.MarkDamaged(_name, reason);
 
     /// <inheritdoc/>
-    /// <exception cref="StoreFailedException">It could not be written; the store refuses everything from now on.</exception>
-    /// <exception cref="DamagedStoreException">The same, because RocksDB met damage.</exception>
+    /// <exception cref="StoreFailedException">
+    /// The batch could not be written. All further operations on the store fail.
+    /// </exception>
+    /// <exception cref="DamagedStoreException">RocksDB detected corruption. All further operations on the store fail.</exception>
     public ValueTask SyncAsync()
     {
         if (Usable(_pending).IsEmpty)
             return new ValueTask(_sync);
-        Invariant.That(_sync.IsCompleted); // one at a time
+        Invariant.That(_sync.IsCompleted); // Only one sync may be in progress at a time.
         (_written, _pending) = (_pending, _written.Emptied());
         var changes = _written;
         _sync = _thread.Begin(() => Write(changes));
@@ -306,11 +322,15 @@ internal sealed class RocksRecordStore : IOpenStore
     }
 
     /// <inheritdoc/>
-    /// <remarks>At the configured pace; not where that is 0. <paramref name="failed"/> gets the first
-    /// <see cref="DamagedStoreException"/> or <see cref="StoreFailedException"/>, and must not dispose the store.</remarks>
+    /// <remarks>
+    /// The scrub runs at the configured rate and is disabled if that rate is 0. The <paramref name="failed"/> callback receives
+    /// the first <see cref="DamagedStoreException"/> or <see cref="StoreFailedException"/> and must not dispose of the store.
+    /// </remarks>
     public void StartScrub(Action<Exception> failed) => StartScrub(failed, roundPause: null);
 
-    /// <summary>For tests: with another pause than an hour between the ends of two rounds.</summary>
+    /// <summary>
+    /// Starts the scrub with a custom pause between passes, so that tests do not have to wait for the default of one hour.
+    /// </summary>
     internal RocksScrub? StartScrub(Action<Exception> failed, TimeSpan? roundPause)
     {
         Invariant.That(_scrub is null);
@@ -319,13 +339,15 @@ internal sealed class RocksRecordStore : IOpenStore
         return _scrub = new RocksScrub(Usable(_folder), _scrubBytesPerSecond, failed, roundPause);
     }
 
-    /// <summary>For tests and measurements: what RocksDB says of itself.</summary>
+    /// <summary>Returns the value of a RocksDB property. Tests and benchmarks use this method.</summary>
     internal string? Property(string name) => _folder.Property(name);
 
-    /// <summary>For tests: begins to flush what RocksDB has in memory.</summary>
+    /// <summary>Starts flushing the RocksDB write buffer. Only tests use this method.</summary>
     internal void Flush() => _folder.Flush();
 
-    /// <summary>Closes the folder, after the sync under way. What was not synced is lost, as in a crash.</summary>
+    /// <summary>
+    /// Waits for any sync in progress and closes the store. Changes that were not synced are lost, as in a crash.
+    /// </summary>
     public void Dispose()
     {
         if (_disposed)
@@ -336,9 +358,14 @@ internal sealed class RocksRecordStore : IOpenStore
         _folder.Dispose();
     }
 
-    /// <summary>Opens a folder; one that is damaged is set aside first, and the store begins empty in its place.</summary>
-    /// <param name="options">Whose store it is.</param>
-    /// <exception cref="StoreRefusedException">The folder can't be used, or is damaged and can't be set aside.</exception>
+    /// <summary>
+    /// Opens the store in a data directory. If the store is corrupt, its directory is moved aside and an empty store is created
+    /// in its place.
+    /// </summary>
+    /// <param name="options">The options, which specify the data directory and the member that owns the store.</param>
+    /// <exception cref="StoreRefusedException">
+    /// The data directory cannot be used, or it is corrupt and cannot be moved aside.
+    /// </exception>
     public static RocksRecordStore OpenOrBeginAnew(RocksStoreOptions options)
     {
         try
@@ -351,7 +378,7 @@ internal sealed class RocksRecordStore : IOpenStore
             return new RocksRecordStore(
                 options with
                 {
-                    WhyEmpty = $"found its store damaged and set it aside as {aside}: {e.Message}",
+                    WhyEmpty = $"found its store corrupt and moved it aside to {aside}: {e.Message}",
                 }
             );
         }
@@ -439,7 +466,7 @@ internal sealed class RocksRecordStore : IOpenStore
 
     private Exception Failed(Exception cause)
     {
-        var sentence = $"The store in {_name} could not be synced, and is not used any more: {cause.Message}";
+        var sentence = $"The store in {_name} could not be synced and can no longer be used: {cause.Message}";
         return RocksErrors.IsDamage(cause.Message)
             ? new DamagedStoreException(sentence, cause)
             : new StoreFailedException(sentence, cause);

@@ -1,12 +1,14 @@
-// RocksScrub.cs - reads everything in a store, slowly and over and over, so that bytes that decayed on disk are found while the
-// other replicas still have what they held, and not years later when another disk fails.
+// The scrub slowly and repeatedly reads the entire store, so that silent disk corruption is found while the other replicas still
+// have intact copies.
 //
-// Each step reads on from where the last one ended, with an iterator of its own: one that stays open would keep merged files on
-// disk. RocksDB checks the sums of the blocks that it reads, and each value's own sum is checked here. Blocks in the cache are
-// not read from disk; only keys and values that are still valid are read, and no log.
+// Each step resumes where the previous step ended and uses a new iterator, because a long-lived iterator would prevent RocksDB
+// from deleting compacted files. RocksDB verifies the block checksums, and this class verifies the checksum of each value. The
+// scrub does not cover cached blocks, obsolete entries or the write-ahead log.
 namespace Firecloud.Actors.Storage;
 
-/// <summary>Reads a store in the background to find damage. Ends with the first damage, or when it is disposed.</summary>
+/// <summary>
+/// Reads a store in the background to detect corruption. The scrub stops at the first error or when it is disposed.
+/// </summary>
 internal sealed class RocksScrub : IDisposable
 {
     private const int StepBytes = 256 << 10;
@@ -22,7 +24,7 @@ internal sealed class RocksScrub : IDisposable
     private long _bytesRead;
     private long _rounds;
 
-    /// <summary>Begins at once, on a thread of low priority.</summary>
+    /// <summary>Starts the scrub immediately on a low-priority thread.</summary>
     internal RocksScrub(RocksFolder folder, long bytesPerSecond, Action<Exception> failed, TimeSpan? roundPause = null)
     {
         (_folder, _bytesPerSecond, _failed, _roundPause) = (folder, bytesPerSecond, failed, roundPause ?? RoundPause);
@@ -35,13 +37,15 @@ internal sealed class RocksScrub : IDisposable
         _thread.Start();
     }
 
-    /// <summary>Bytes of keys and values read since it began. From any thread.</summary>
+    /// <summary>Gets the total number of key and value bytes read so far. This property can be read from any thread.</summary>
     public long BytesRead => Interlocked.Read(ref _bytesRead);
 
-    /// <summary>How often everything was read. From any thread.</summary>
+    /// <summary>Gets the number of completed passes over the store. This property can be read from any thread.</summary>
     public long Rounds => Interlocked.Read(ref _rounds);
 
-    /// <summary>Ends it, and waits for the step under way. Not from its own callback.</summary>
+    /// <summary>
+    /// Stops the scrub and waits for the current step to finish. This method must not be called from the failure callback.
+    /// </summary>
     public void Dispose()
     {
         _stop.Set();
@@ -61,7 +65,7 @@ internal sealed class RocksScrub : IDisposable
         }
     }
 
-    // How long to wait until the next one.
+    // Verifies the next chunk of the store and returns the delay before the following step.
     private TimeSpan Step()
     {
         var bytes = 0L;

@@ -2,56 +2,63 @@ using System.Globalization;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>Whose store a folder is, and how much memory it may use.</summary>
+/// <summary>Specifies the location of a RocksDB store, the member that owns it, and its resource limits.</summary>
 internal sealed record RocksStoreOptions
 {
-    /// <summary>The folder; created where it does not exist.</summary>
+    /// <summary>Gets the path of the data directory, which is created if it does not exist.</summary>
     public required string Folder { get; init; }
 
-    /// <summary>The member whose store this is: its index in the configuration.</summary>
+    /// <summary>Gets the index of the member that owns the store.</summary>
     public required int Member { get; init; }
 
     /// <summary>
-    /// Votes by member. They can't change while the store lives: a quorum of the old votes need not meet one of the new.
+    /// Gets the initial votes of each member. The value must not change for an existing store, because quorums of the old and the
+    /// new votes might not overlap.
     /// </summary>
     public required IReadOnlyList<int> Votes { get; init; }
 
-    /// <summary>Number of shards of the cluster.</summary>
+    /// <summary>Gets the number of shards in the cluster.</summary>
     public required int Shards { get; init; }
 
     /// <summary>
-    /// What a store that begins empty gives as <see cref="IOpenStore.WhyEmpty"/>; null: that its folder was empty.
+    /// Gets the text that a new store reports as <see cref="IOpenStore.WhyEmpty"/>, or null to report that the data directory was
+    /// empty.
     /// </summary>
     internal string? WhyEmpty { get; init; }
 
     /// <summary>
-    /// Bytes for blocks that were read, with indexes and filters. At least 1 MiB. More of it saves reads from disk.
+    /// Gets the size of the block cache in bytes, including index and filter blocks. The minimum is 1 MiB. A larger cache reduces
+    /// disk reads.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">Less than 1 MiB.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The value is less than 1 MiB.</exception>
     public long BlockCacheBytes
     {
         get;
         init => field = AtLeastOneMiB(value);
     } = 64L << 20;
 
-    /// <summary>Bytes of one write buffer, of which there are two. At least 1 MiB. More of it means fewer merges, and a longer
-    /// log to read when the store is opened after a crash.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">Less than 1 MiB.</exception>
+    /// <summary>
+    /// Gets the size of each of the two write buffers, in bytes. The minimum is 1 MiB. Larger buffers cause fewer compactions but
+    /// lengthen the log replay after a crash.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is less than 1 MiB.</exception>
     public long WriteBufferBytes
     {
         get;
         init => field = AtLeastOneMiB(value);
     } = 32L << 20;
 
-    /// <summary>The buffer that this member really has. All members are written the same, and with buffers alike all would flush
-    /// and merge at one moment, when a quorum has nobody left who is quick: the others' are up to three eighths smaller, by
-    /// turns.</summary>
+    /// <summary>
+    /// Gets the write buffer size that this member actually uses, which is reduced by up to three eighths depending on the member
+    /// index. All members receive the same writes, so equal buffers would make them flush and compact simultaneously and slow
+    /// down every quorum.
+    /// </summary>
     internal long OwnWriteBufferBytes => WriteBufferBytes - WriteBufferBytes / 8 * (Member % 4);
 
     /// <summary>
-    /// Bytes of a file that keeps room on the disk for what must go on when other programs fill it. At least 3 write buffers: two
-    /// that wait to be flushed to tables, and the log of a third. More of it lets tombstones be written, and their space be won
-    /// back, longer. Where it is not set: 128 MiB, or 3 write buffers where that is more.
+    /// Gets the size in bytes of the file that reserves disk space for essential writes when the disk fills up. A larger reserve
+    /// lets deletes continue for longer. The minimum is three write buffers: two that await a flush and the log of a third. The
+    /// default is 128 MiB or that minimum, whichever is larger.
     /// </summary>
     public long ReserveBytes
     {
@@ -59,10 +66,12 @@ internal sealed record RocksStoreOptions
         init;
     }
 
-    /// <summary>Bytes per second that flushes and merges may write; 0: as many as the disk takes. At least 1 MiB. Less of it
-    /// leaves more of the disk to syncs; less than what is written to the store, times its write amplification, makes writes
-    /// wait.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">Negative, or above 0 and less than 1 MiB.</exception>
+    /// <summary>
+    /// Gets the rate limit for flushes and compactions in bytes per second, which is at least 1 MiB, or 0 for no limit. A lower
+    /// limit leaves more disk bandwidth for syncs. Writes stall if the limit is below the write rate times the write
+    /// amplification.
+    /// </summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is neither 0 nor at least 1 MiB.</exception>
     public long CompactionBytesPerSecond
     {
         get;
@@ -70,31 +79,37 @@ internal sealed record RocksStoreOptions
     } = 64L << 20;
 
     /// <summary>
-    /// Bytes per second that the scrub reads to find damage before it is needed; 0: none is done. At least 1 MiB otherwise.
+    /// Gets the rate at which the background scrub reads the store, in bytes per second. The value is at least 1 MiB, or 0 to
+    /// disable the scrub.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">Negative, or above 0 and less than 1 MiB.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The value is neither 0 nor at least 1 MiB.</exception>
     public long ScrubBytesPerSecond
     {
         get;
         init => field = value == 0 ? 0 : AtLeastOneMiB(value);
     } = 4L << 20;
 
-    /// <summary>Bytes for records that were used lately: <see cref="RecordCache"/>.</summary>
+    /// <summary>Gets the size of the <see cref="RecordCache"/>, in bytes.</summary>
     internal int RecordCacheBytes => (int)Math.Min(BlockCacheBytes / 8, 128 << 20);
 
-    /// <summary>How many tombstones are held in memory.</summary>
+    /// <summary>Gets the maximum number of tombstones that are cached in memory.</summary>
     internal int TombstonesHeld { get; init; } = 10_000;
 
-    /// <summary>Rows of the leaves' ring: <see cref="LeafJournal"/>. Part of the format: it must not shrink.</summary>
+    /// <summary>
+    /// Gets the number of rows in the ring of the <see cref="LeafJournal"/>. The number is part of the storage format and must
+    /// never decrease.
+    /// </summary>
     internal int LeafRows { get; init; } = 4096;
 
-    /// <summary>Leaves of one row at most.</summary>
+    /// <summary>Gets the maximum number of Merkle tree leaves in one journal row.</summary>
     internal int LeavesPerRow { get; init; } = 512;
 
-    /// <summary>How long the last of what deletes other values may wait in memory.</summary>
+    /// <summary>
+    /// Gets the time since the last flush after which buffered deletes are flushed, even if the write buffer is not full.
+    /// </summary>
     internal TimeSpan FlushLeftoversAfter { get; init; } = TimeSpan.FromMinutes(1);
 
-    /// <summary>Checks what depends on more than one value.</summary>
+    /// <summary>Validates the constraints that involve more than one option.</summary>
     /// <exception cref="ArgumentOutOfRangeException">The reserve is too small for the write buffers.</exception>
     internal void Check()
     {
@@ -103,12 +118,12 @@ internal sealed record RocksStoreOptions
         throw new ArgumentOutOfRangeException(
             nameof(ReserveBytes),
             ReserveBytes,
-            string.Create(CultureInfo.InvariantCulture, $"Must be at least 3 write buffers ({3 * WriteBufferBytes}).")
+            string.Create(CultureInfo.InvariantCulture, $"The reserve must be at least 3 times the write buffer size ({3 * WriteBufferBytes} bytes).")
         );
     }
 
     private static long AtLeastOneMiB(long value) =>
         value >= 1 << 20
             ? value
-            : throw new ArgumentOutOfRangeException(nameof(value), value, "Must be at least 1 MiB (1048576).");
+            : throw new ArgumentOutOfRangeException(nameof(value), value, "The value must be at least 1 MiB (1048576 bytes).");
 }

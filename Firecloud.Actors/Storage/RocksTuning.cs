@@ -1,22 +1,23 @@
-// RocksTuning.cs - the options of RocksDB, and why they are not the defaults.
+// This file defines the RocksDB options and explains why they differ from the defaults.
 using RocksDbSharp;
 
 namespace Firecloud.Actors.Storage;
 
 internal static class RocksTuning
 {
-    // Of so many neighbouring keys of a table so many were deleted: it is merged with what lies below, which gives the space back
-    // and spares scans the way over deletion marks.
+    // A table file is compacted if any window of 1024 consecutive keys contains at least 512 deletions. The compaction reclaims
+    // space and saves scans from skipping deletion markers.
     private const int DeletionWindow = 1024;
     private const int DeletionTrigger = 512;
 
-    // A cache is cut into parts by itself, 64 of them where it has 64 MiB, and keeps no block larger than its part: neither the
-    // blocks of large values nor, before they were cut up, the index of a table. It is used by few threads.
+    // RocksDB splits a 64 MiB cache into 64 shards by default and does not cache a block that is larger than a shard, such as a
+    // block with a large value. Four shards are enough because few threads use the cache.
     private const int CachePartBits = 2;
     private const int TwoLevels = 2;
     private const ulong MetadataBlockBytes = 4096;
 
-    private const double FilterOfWriteBuffer = 0.01; // its share of the bytes
+    // The memtable Bloom filter takes this fraction of the write buffer size.
+    private const double FilterOfWriteBuffer = 0.01;
 
     private const long RefillMicroseconds = 100_000;
     private const int Fairness = 10;
@@ -28,8 +29,8 @@ internal static class RocksTuning
             .SetPinL0FilterAndIndexBlocksInCache(true)
             .SetFilterPolicy(BloomFilterPolicy.Create(10, false));
         var native = Native.Instance;
-        // Index and filter in blocks of their own: in one piece each they grow with the keys, to megabytes, and were read anew
-        // for every record.
+        // Use partitioned indexes and filters. Unpartitioned ones grow to several megabytes and had to be read again for every
+        // record.
         native.rocksdb_block_based_options_set_index_type(tables.Handle, TwoLevels);
         native.rocksdb_block_based_options_set_partition_filters(tables.Handle, 1);
         native.rocksdb_block_based_options_set_pin_top_level_index_and_filter(tables.Handle, 1);
@@ -40,12 +41,16 @@ internal static class RocksTuning
         var cache = native.rocksdb_cache_create_lru_opts(sizes);
         native.rocksdb_lru_cache_options_destroy(sizes);
         native.rocksdb_block_based_options_set_block_cache(tables.Handle, cache);
-        native.rocksdb_cache_destroy(cache); // the options hold it
-        // A file that grows costs its file system a commit of its own with each sync; a log of old that is written over does not.
-        // So the one before the last is used again. Behind its new batches lie old ones, and where a log ends so, reading can't
-        // tell a batch that was cut short, which nobody was answered for, from a damaged one: it ends at either, with nothing
-        // kept from behind it. What was synced and is missing then, SyncedMark finds. What was read from the log goes to a table,
-        // synced, before the opening ends: a process that was killed may have left it unsynced.
+        native.rocksdb_cache_destroy(cache); // The table options keep their own reference to the cache.
+        // Log files are recycled, because appending to a file costs an extra file system commit per sync and overwriting does
+        // not.
+        //
+        // A recycled log contains old batches after the new ones, so replay cannot distinguish an incomplete, unacknowledged
+        // batch from a corrupt one. Replay stops at either and discards the rest. The sync marker file detects whether a synced
+        // batch was lost this way.
+        //
+        // Replayed batches are flushed to a synced table file before the open completes, because a killed process may have left
+        // the log unsynced.
         var database = new DbOptions()
             .SetCreateIfMissing(mayBeNew)
             .SetParanoidChecks(true)
@@ -58,7 +63,8 @@ internal static class RocksTuning
             .SetMaxOpenFiles(OpenFiles.OfStore)
             .SetMaxLogFileSize(1 << 20)
             .SetKeepLogFileNum(4);
-        // Among many keys few are in the write buffer: searching it in vain was a quarter of each read.
+        // Enable a memtable Bloom filter, because most keys are not in the write buffer and unsuccessful searches took a quarter
+        // of the read time.
         native.rocksdb_options_set_memtable_prefix_bloom_size_ratio(database.Handle, FilterOfWriteBuffer);
         native.rocksdb_options_set_memtable_whole_key_filtering(database.Handle, 1);
         native.rocksdb_options_set_avoid_flush_during_recovery(database.Handle, 0);
@@ -68,7 +74,8 @@ internal static class RocksTuning
         {
             var limiter = native.rocksdb_ratelimiter_create(options.CompactionBytesPerSecond, RefillMicroseconds, Fairness);
             native.rocksdb_options_set_ratelimiter(database.Handle, limiter);
-            native.rocksdb_ratelimiter_destroy(limiter); // the options hold it
+            // The database options keep their own reference to the rate limiter.
+            native.rocksdb_ratelimiter_destroy(limiter);
         }
         return database;
     }

@@ -1,72 +1,76 @@
 namespace Firecloud.Actors.Storage;
 
 /// <summary>
-/// The data directory cannot be used, although its data is not known to be corrupt. It is in use, belongs to another program or
-/// member, has an unsupported format, is not accessible, or is on a failing disk.
-/// The message names the directory, the cause and the remedy.
+/// The exception that is thrown when a data directory cannot be used although it is not known to be corrupt. The directory may be
+/// in use, belong to another program or member, have an unsupported format, be inaccessible, or be on a failing disk. The message
+/// names the directory, the cause and the remedy.
 /// </summary>
 public sealed class StoreRefusedException : Exception
 {
-    /// <summary>Creates the exception without a message.</summary>
+    /// <summary>Initializes a new instance with a default message.</summary>
     public StoreRefusedException() { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">The folder, what is wrong with it, and what to do.</param>
+    /// <summary>Initializes a new instance with the specified message.</summary>
+    /// <param name="message">A message that names the data directory, the problem and the remedy.</param>
     public StoreRefusedException(string message)
         : base(message) { }
 
-    /// <summary>Creates the exception around another one.</summary>
-    /// <param name="message">The folder, what is wrong with it, and what to do.</param>
-    /// <param name="innerException">The cause.</param>
+    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
+    /// <param name="message">A message that names the data directory, the problem and the remedy.</param>
+    /// <param name="innerException">The exception that caused this exception.</param>
     public StoreRefusedException(string message, Exception innerException)
         : base(message, innerException) { }
 }
 
 /// <summary>
-/// This member's store is not what it wrote: bytes changed, files or the end of the log are missing. Nothing damaged is ever
-/// served. The store counts as lost: it is set aside (<see cref="StoreFolder.SetAside"/>), and the replica recovers from the
-/// others.
+/// The exception that is thrown when a store is corrupt, for example because bytes have changed, files are missing or the log is
+/// truncated. Corrupt data is never served. The store is moved aside by <see cref="StoreFolder.SetAside"/>, and the replica
+/// recovers from the other members.
 /// </summary>
 internal sealed class DamagedStoreException : Exception
 {
-    /// <summary>Creates the exception without a message.</summary>
+    /// <summary>Initializes a new instance with a default message.</summary>
     public DamagedStoreException() { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">The folder and the place: the key where it is a record's.</param>
+    /// <summary>Initializes a new instance with the specified message.</summary>
+    /// <param name="message">
+    /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
+    /// </param>
     public DamagedStoreException(string message)
         : base(message) { }
 
-    /// <summary>Creates the exception around another one.</summary>
-    /// <param name="message">The folder and the place: the key where it is a record's.</param>
-    /// <param name="innerException">The cause.</param>
+    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
+    /// <param name="message">
+    /// A message that names the data directory and the location of the corruption, including the key if a record is affected.
+    /// </param>
+    /// <param name="innerException">The exception that caused this exception.</param>
     public DamagedStoreException(string message, Exception innerException)
         : base(message, innerException) { }
 }
 
 /// <summary>
-/// The disk failed while the store was open. After a sync that failed, what was written may be lost: the store refuses everything
-/// from then on.
+/// The exception that is thrown when the disk fails while the store is open. After a failed sync, written data may be lost, so
+/// all further operations on the store fail.
 /// </summary>
 internal sealed class StoreFailedException : Exception
 {
-    /// <summary>Creates the exception without a message.</summary>
+    /// <summary>Initializes a new instance with a default message.</summary>
     public StoreFailedException() { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">The folder.</param>
+    /// <summary>Initializes a new instance with the specified message.</summary>
+    /// <param name="message">A message that names the data directory and the failure.</param>
     public StoreFailedException(string message)
         : base(message) { }
 
-    /// <summary>Creates the exception around another one.</summary>
-    /// <param name="message">The folder.</param>
-    /// <param name="innerException">Why the sync failed.</param>
+    /// <summary>Initializes a new instance with the specified message and inner exception.</summary>
+    /// <param name="message">A message that names the data directory and the failure.</param>
+    /// <param name="innerException">The exception that caused the failure.</param>
     public StoreFailedException(string message, Exception innerException)
         : base(message, innerException) { }
 
     /// <summary>
-    /// What an exception says of a store: that it can't be used any more, also where its folder or its disk was taken away; else
-    /// null.
+    /// Converts an exception to a store failure if it means that the store is unusable, for example because its directory or disk
+    /// was removed. Returns null for any other exception.
     /// </summary>
     internal static StoreFailedException? Of(Exception thrown, string folder) =>
         thrown switch
@@ -74,7 +78,7 @@ internal sealed class StoreFailedException : Exception
             StoreFailedException failed => failed,
             StoreRefusedException refused => new StoreFailedException(refused.Message, refused),
             IOException or UnauthorizedAccessException => new StoreFailedException(
-                $"{folder} can't be used any more: {thrown.Message}",
+                $"The data directory {folder} can no longer be used: {thrown.Message}",
                 thrown
             ),
             _ => null,

@@ -1,5 +1,4 @@
-// StoreFolder.cs - the folder around the database: whether it may be opened, marked as damaged, set aside. Names that must
-// outlive a loss of power are synced with the folder that holds them.
+// A file or directory name that must survive a power loss is made durable by syncing its parent directory.
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text;
@@ -7,19 +6,20 @@ using System.Text.RegularExpressions;
 
 namespace Firecloud.Actors.Storage;
 
-/// <summary>What is done with a store's folder as a whole.</summary>
+/// <summary>Creates, validates, marks and renames the data directory of a store.</summary>
 internal static partial class StoreFolder
 {
-    /// <summary>The file in a folder that is known to be damaged; it holds the reason.</summary>
+    /// <summary>The name of the file that marks a data directory as corrupt. The file contains the reason.</summary>
     internal const string DamageName = "DAMAGED";
 
-    /// <summary>The file in a folder that was set aside; it holds the reason.</summary>
+    /// <summary>The name of the file that records why a data directory was moved aside.</summary>
     internal const string ReasonName = "REASON";
 
     private const string AsideSuffix = ".damaged-";
 
-    // What is left when a process is stopped while it makes a new folder: logs of data come after CURRENT. Without CURRENT,
-    // RocksDB would begin anew beside anything, and the replica would not know that it forgot.
+    // These are the only files that an interrupted store creation can leave behind, because data files are written after CURRENT.
+    // Any other file in a directory without CURRENT must be rejected, because RocksDB would create a new database and the replica
+    // would not notice that it had lost its state.
     private static readonly string[] NewFolder =
     [
         "LOCK",
@@ -32,16 +32,22 @@ internal static partial class StoreFolder
         SyncedMark.NewName,
     ];
 
-    /// <summary>For tests: the folders that were synced on this thread, where not null.</summary>
+    /// <summary>If not null, collects the directories that the current thread syncs. Only tests set this field.</summary>
     [ThreadStatic]
     internal static List<string>? Synced;
 
-    /// <summary>Renames a damaged store's folder, so that a new one can be made in its place. The store must be closed.</summary>
-    /// <param name="folder">The store's folder.</param>
-    /// <param name="reason">The sentence that says what was found; kept in its file REASON.</param>
-    /// <returns>The folder's new name: with ".damaged-", the time (UTC, yyyyMMdd-HHmmss) and, where that exists, a
-    /// number.</returns>
-    /// <exception cref="StoreRefusedException">It can't be renamed: not there, a mount point, no permission.</exception>
+    /// <summary>
+    /// Renames the directory of a corrupt store, so that a new store can be created in its place. The store must be closed.
+    /// </summary>
+    /// <param name="folder">The path of the data directory.</param>
+    /// <param name="reason">A description of the corruption, which is saved in the file REASON.</param>
+    /// <returns>
+    /// The new path, which is the old path followed by ".damaged-", the UTC time as yyyyMMdd-HHmmss, and a counter if that name
+    /// already exists.
+    /// </returns>
+    /// <exception cref="StoreRefusedException">
+    /// The directory cannot be renamed, for example because it does not exist, is a mount point, or is not writable.
+    /// </exception>
     public static string SetAside(string folder, string reason)
     {
         folder = Path.TrimEndingDirectorySeparator(Path.GetFullPath(folder));
@@ -53,7 +59,7 @@ internal static partial class StoreFolder
         try
         {
             WriteSynced(Path.Combine(folder, ReasonName), reason);
-            File.Delete(Path.Combine(folder, DiskSpace.Name)); // its room is for the new store
+            File.Delete(Path.Combine(folder, DiskSpace.Name)); // Release the reserved disk space for the new store.
             SyncFolder(folder);
             Directory.Move(folder, name);
             SyncFolder(Path.GetDirectoryName(folder)!);
@@ -62,32 +68,33 @@ internal static partial class StoreFolder
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new StoreRefusedException(
-                $"{folder} is damaged and can't be renamed to {name}: {e.Message} Move it away. ({reason})",
+                $"The store in {folder} is corrupt and cannot be renamed to {name}: {e.Message} Move the directory away manually. ({reason})",
                 e
             );
         }
     }
 
     /// <summary>
-    /// Renames a store that is closed and was never whole. It goes when the next one is there: until then it shows that there was
-    /// one.
+    /// Renames a closed store whose recovery never completed. The renamed directory is kept until the new store has been created,
+    /// as evidence that the member had an earlier store.
     /// </summary>
     internal static void SetUnfinishedAside(string folder)
     {
         DeleteUnfinished(folder);
         Directory.Move(Path.TrimEndingDirectorySeparator(folder), Unfinished(folder));
-        File.Delete(Path.Combine(Unfinished(folder), DiskSpace.Name)); // its room is for the new store
+        // Release the reserved disk space for the new store.
+        File.Delete(Path.Combine(Unfinished(folder), DiskSpace.Name));
     }
 
-    /// <summary>Deletes what <see cref="SetUnfinishedAside"/> left.</summary>
+    /// <summary>Deletes the directory that <see cref="SetUnfinishedAside"/> created, if it exists.</summary>
     internal static void DeleteUnfinished(string folder)
     {
         if (Directory.Exists(Unfinished(folder)))
             Directory.Delete(Unfinished(folder), recursive: true);
     }
 
-    /// <summary>Folders that were set aside from this place and are still there.</summary>
-    /// <param name="folder">The store's folder, which need not exist.</param>
+    /// <summary>Returns the corrupt directories that were moved aside from a data directory path and still exist.</summary>
+    /// <param name="folder">The path of the data directory, which does not need to exist.</param>
     internal static IReadOnlyList<string> SetAsideFrom(string folder)
     {
         folder = Path.TrimEndingDirectorySeparator(Path.GetFullPath(folder));
@@ -97,32 +104,38 @@ internal static partial class StoreFolder
             : [.. Directory.GetDirectories(parent, Path.GetFileName(folder) + AsideSuffix + "*").Order(StringComparer.Ordinal)];
     }
 
-    /// <summary>What is left of this member's earlier stores: whoever finds any has had a memory.</summary>
+    /// <summary>
+    /// Returns the remaining directories of this member's earlier stores. A non-empty result means that the member has lost its
+    /// state before.
+    /// </summary>
     internal static IReadOnlyList<string> LostBefore(string folder) =>
         Directory.Exists(Unfinished(folder)) ? [Unfinished(folder), .. SetAsideFrom(folder)] : SetAsideFrom(folder);
 
     private static string Unfinished(string folder) => Path.TrimEndingDirectorySeparator(folder) + ".unfinished";
 
     /// <summary>
-    /// Marks a folder as damaged, open or not: every further opening ends with <see cref="DamagedStoreException"/>.
+    /// Marks a data directory as corrupt, so that every later attempt to open it throws <see cref="DamagedStoreException"/>. The
+    /// store may still be open.
     /// </summary>
-    /// <param name="folder">The store's folder.</param>
-    /// <param name="reason">The sentence that says what was found.</param>
-    /// <exception cref="IOException">The mark could not be written.</exception>
+    /// <param name="folder">The path of the data directory.</param>
+    /// <param name="reason">A description of the corruption.</param>
+    /// <exception cref="IOException">The marker file could not be written.</exception>
     public static void MarkDamaged(string folder, string reason)
     {
         WriteSynced(Path.Combine(folder, DamageName), reason);
         SyncFolder(folder);
     }
 
-    /// <summary>Makes the folder where it does not exist, and checks what can be checked before it is opened.</summary>
+    /// <summary>
+    /// Creates the data directory if it does not exist, and performs the checks that are possible before the database is opened.
+    /// </summary>
     /// <param name="folder">The data directory.</param>
     /// <param name="isReadOnly">If true, the directory must exist and is only checked.</param>
-    /// <returns>How far it was synced; null where nothing says so.</returns>
+    /// <returns>The sync marker that records the last synced batch, or null if the directory has no marker file.</returns>
     internal static SyncedMark? Prepare(string folder, bool isReadOnly = false)
     {
         if (File.Exists(folder))
-            throw new StoreRefusedException($"{folder} is a file. The store needs a folder.");
+            throw new StoreRefusedException($"{folder} is a file, but the store requires a directory.");
         try
         {
             if (!isReadOnly)
@@ -133,12 +146,12 @@ internal static partial class StoreFolder
             }
             var damage = Path.Combine(folder, DamageName);
             if (File.Exists(damage))
-                throw new DamagedStoreException($"{folder} was marked as damaged: {File.ReadAllText(damage)}");
+                throw new DamagedStoreException($"The store in {folder} was marked as corrupt: {File.ReadAllText(damage)}");
             return HasDatabase(folder) ? SyncedMark.Open(folder) : PrepareNew(folder, isReadOnly);
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new StoreRefusedException($"{folder} can't be used: {e.Message}", e);
+            throw new StoreRefusedException($"The data directory {folder} cannot be used: {e.Message}", e);
         }
     }
 
@@ -158,12 +171,14 @@ internal static partial class StoreFolder
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            const int WouldBlock = 11; // EAGAIN
+            const int WouldBlock = 11; // This is the value of EAGAIN on Linux.
             return e.HResult == WouldBlock;
         }
     }
 
-    /// <summary>Syncs the names in a folder. Windows has no such call and does without.</summary>
+    /// <summary>
+    /// Makes the entries of a directory durable. This method does nothing on Windows, which has no equivalent call.
+    /// </summary>
     internal static void SyncFolder(string folder)
     {
         Synced?.Add(folder);
@@ -171,12 +186,12 @@ internal static partial class StoreFolder
             return;
         var descriptor = Libc.open(Encoding.UTF8.GetBytes(folder + '\0'), 0);
         if (descriptor < 0)
-            throw new IOException($"{folder} can't be opened to sync it: error {Marshal.GetLastPInvokeError()}.");
+            throw new IOException($"The directory {folder} cannot be opened for syncing (errno {Marshal.GetLastPInvokeError()}).");
         var result = Libc.fsync(descriptor);
         var error = Marshal.GetLastPInvokeError();
         _ = Libc.close(descriptor);
         if (result != 0)
-            throw new IOException($"{folder} can't be synced: error {error}.");
+            throw new IOException($"The directory {folder} cannot be synced (errno {error}).");
     }
 
     private static void Create(string folder)
@@ -193,7 +208,7 @@ internal static partial class StoreFolder
         SyncFolder(parent);
     }
 
-    // Whoever reads a store reads every value. The files in it are as private as the folder is.
+    // Restricts the directory to its owner, because anyone who can read the store's files can read every value.
     private static void KeepPrivate(string folder)
     {
         if (OperatingSystem.IsWindows())
@@ -206,7 +221,7 @@ internal static partial class StoreFolder
         }
         catch (UnauthorizedAccessException)
         {
-            // Somebody else's folder, that this process may use: its owner decides.
+            // The directory belongs to another user, who is responsible for its permissions.
         }
     }
 
@@ -226,10 +241,10 @@ internal static partial class StoreFolder
         mark?.Dispose();
         if (mark is { Number: > 0 } || (mark is not null && names.Exists(OfDatabase().IsMatch)))
         {
-            throw new DamagedStoreException($"{folder} lost its file CURRENT; it still holds {foreign ?? SyncedMark.Name}.");
+            throw new DamagedStoreException($"The file CURRENT is missing from {folder}, although the directory contains {foreign ?? SyncedMark.Name}.");
         }
         throw new StoreRefusedException(
-            $"{folder} holds {foreign}, but no store (the file CURRENT is missing). Name an empty folder."
+            $"{folder} contains {foreign} but no store (the file CURRENT is missing). Specify an empty data directory."
         );
     }
 

@@ -3,8 +3,8 @@ using Firecloud.Protocol;
 namespace Firecloud.Actors.Storage;
 
 /// <summary>
-/// A thread that writes and syncs for one store. A sync blocks, and the pool, on which everything else runs, has as many threads
-/// as the machine has cores: one that waits for a disk there would hold up answers.
+/// Runs the writes and syncs of one store on a dedicated thread. A sync blocks, and blocking one of the few thread pool threads
+/// would delay responses.
 /// </summary>
 internal sealed class SyncThread : IDisposable
 {
@@ -19,9 +19,10 @@ internal sealed class SyncThread : IDisposable
         _thread.Start();
     }
 
-    /// <summary>Runs something on the thread. One at a time: the task before must have completed.</summary>
-    /// <returns>Completes on the thread itself, so that whoever waits hears at once: what continues there must be
-    /// short.</returns>
+    /// <summary>Runs an action on the sync thread. The task of the previous action must have completed.</summary>
+    /// <returns>
+    /// A task that completes on the sync thread. Synchronous continuations run on that thread and must be short.
+    /// </returns>
     public Task Begin(Action work)
     {
         var done = new TaskCompletionSource();
@@ -35,7 +36,8 @@ internal sealed class SyncThread : IDisposable
     }
 
     /// <summary>
-    /// Ends the thread, after what is under way. What has not begun, because this runs on the thread itself, never begins.
+    /// Stops the thread after the current action. If this method is called on the sync thread itself, a queued action fails
+    /// without running.
     /// </summary>
     public void Dispose()
     {

@@ -1,15 +1,15 @@
-// SyncedMark.cs - the file that says how far the store was synced, kept outside of RocksDB's log.
+// The sync marker is a file outside the RocksDB log that records the number of the last synced batch.
 //
-// RocksDB forgives a log that ends in the middle of a batch: that is what a crash leaves. A file system that lost the end of the
-// synced log, or a flipped bit in a length near its end, looks the same, and would take back promises that were given. So every
-// batch carries a number, and this file holds the highest one whose sync is done. A store that has less lost something.
+// RocksDB tolerates a log that ends in the middle of a batch, because a crash leaves such a log. A log that lost synced data or
+// has a flipped bit near its end looks the same, and accepting it would revoke promises. A store whose last batch is lower than
+// the marker is therefore treated as corrupt.
 //
-//   2 slots, each in a page of its own (4096 bytes): number (8, little endian), XXH3 64 of these 8 bytes
+// The file has two slots, each in its own 4096-byte page. A slot holds the batch number (8 bytes, little-endian) and the 64-bit
+// XXH3 hash of those bytes. Batches alternate between the slots, so that a torn write leaves the other slot intact. The store is
+// corrupt if both slots are invalid.
 //
-// A batch's number goes to the slot (number mod 2), so that a write cut short leaves the other one. It is written after the sync
-// of the batch and not synced itself: a killed process leaves it right, a loss of power leaves it behind at worst, which hides
-// nothing that a store without it would find. A slot that is damaged leaves the other one, which is one batch behind; two damaged
-// slots are damage of the store.
+// The marker is written after each batch is synced but is not synced itself. The marker is exact after a process crash and may
+// lag after a power loss, which only weakens the check.
 using System.Buffers.Binary;
 using System.IO.Hashing;
 using Firecloud.Protocol;
@@ -33,18 +33,18 @@ internal sealed class SyncedMark : IDisposable
         Number = Highest(path);
     }
 
-    /// <summary>The highest batch known to be synced; 0 before the first.</summary>
+    /// <summary>Gets the number of the last batch that is known to be synced, or 0 if there is none.</summary>
     public ulong Number { get; private set; }
 
-    /// <summary>Opens a folder's file, or null where there is none.</summary>
-    /// <exception cref="DamagedStoreException">Both slots are damaged.</exception>
+    /// <summary>Opens the sync marker file in a data directory, or returns null if the file does not exist.</summary>
+    /// <exception cref="DamagedStoreException">Both slots of the file are corrupt.</exception>
     public static SyncedMark? Open(string folder)
     {
         var path = Path.Combine(folder, Name);
         return File.Exists(path) ? new SyncedMark(path) : null;
     }
 
-    /// <summary>Makes the file of a new store. It is there whole or not at all.</summary>
+    /// <summary>Atomically creates the sync marker file for a new store.</summary>
     public static SyncedMark Create(string folder)
     {
         var (path, cut) = (Path.Combine(folder, Name), Path.Combine(folder, NewName));
@@ -58,8 +58,8 @@ internal sealed class SyncedMark : IDisposable
         return new SyncedMark(path);
     }
 
-    /// <summary>Notes a batch whose sync is done.</summary>
-    /// <param name="number">Above the last one.</param>
+    /// <summary>Records that a batch has been synced.</summary>
+    /// <param name="number">The batch number, which must be greater than the previously recorded number.</param>
     public void Write(ulong number)
     {
         Invariant.That(number > Number);
@@ -94,6 +94,6 @@ internal sealed class SyncedMark : IDisposable
         if (highest is { } found)
             return found;
         _file.Dispose();
-        throw new DamagedStoreException($"{path} is damaged in both places: how far the store was synced is not known.");
+        throw new DamagedStoreException($"Both slots of the sync marker file {path} are corrupt, so the last synced batch is unknown.");
     }
 }

@@ -1,24 +1,23 @@
-// TombstoneList.cs - keys held as deleted, the first of them in memory.
+// This class caches a bounded number of tombstones in memory for the tombstone purger.
 //
-// A deleted entry of RocksDB stays as a mark until tables are merged, and a scan must step over each of them: after many drops a
-// look at the first tombstones on disk would step over all that were dropped. So the first ones are held here, and the disk is
-// scanned only when these are used up and there were more; then from where the last scan ended, so that it passes each mark once
-// per round.
+// RocksDB keeps a deletion marker for each purged tombstone until compaction, and a scan must skip every marker. The disk is
+// therefore scanned only when the cache runs low and more tombstones may exist. Each scan resumes where the previous scan ended,
+// so that each marker is skipped only once per pass.
 using Firecloud.Protocol;
 
 namespace Firecloud.Actors.Storage;
 
-/// <param name="most">How many are held in memory at most.</param>
+/// <param name="most">The maximum number of tombstones to keep in memory.</param>
 internal sealed class TombstoneList(int most)
 {
     private readonly Dictionary<Key, (int Shard, EntryVersion Version)> _held = [];
-    private byte[] _next = RocksLayout.KeyOf(RocksTable.Tombstone); // where the next scan begins
-    private bool _all; // no others exist
+    private byte[] _next = RocksLayout.KeyOf(RocksTable.Tombstone); // The next disk scan starts at this row key.
+    private bool _all; // True if the cache contains every tombstone in the store.
 
-    /// <summary>Scans of the disk.</summary>
+    /// <summary>Gets the number of disk scans performed so far.</summary>
     public int Scans { get; private set; }
 
-    /// <summary>A key became a tombstone, or a newer one.</summary>
+    /// <summary>Records that a key has become a tombstone or that its tombstone has a newer version.</summary>
     public void Put(int shard, Key key, EntryVersion version)
     {
         if (_held.ContainsKey(key) || _held.Count < most)
@@ -27,14 +26,17 @@ internal sealed class TombstoneList(int most)
             _all = false;
     }
 
-    /// <summary>A key is no tombstone any more.</summary>
+    /// <summary>Records that a key is no longer a tombstone.</summary>
     public void Remove(Key key) => _held.Remove(key);
 
-    /// <summary>Up to a number of tombstones.</summary>
-    /// <param name="count">At most so many.</param>
-    /// <param name="unsynced">Those that the disk does not have as they are now.</param>
-    /// <param name="scan">Those on disk from a place on, in order; those that are not there any more may be among them.</param>
-    /// <param name="isUnsynced">True for a key that the disk does not have as it is now.</param>
+    /// <summary>Returns up to the specified number of tombstones, refilling the cache from disk if necessary.</summary>
+    /// <param name="count">The maximum number of tombstones to return.</param>
+    /// <param name="unsynced">The tombstones whose current state has not been synced to disk.</param>
+    /// <param name="scan">
+    /// A function that enumerates the tombstones on disk in order, starting at a row key. The results may include tombstones that
+    /// have since been removed.
+    /// </param>
+    /// <param name="isUnsynced">A function that returns true if the current state of a key has not been synced to disk.</param>
     public IReadOnlyList<(int Shard, Key Key, EntryVersion Version)> Take(
         int count,
         IEnumerable<(int Shard, Key Key, EntryVersion Version)> unsynced,

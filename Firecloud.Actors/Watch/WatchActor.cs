@@ -6,7 +6,10 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Actors.Watch;
 
-/// <summary>Tells this node's clients which keys change: drives Protocol's WatchHub, which follows the members' logs.</summary>
+/// <summary>
+/// Notifies this node's clients of changed keys. This actor hosts the <c>WatchHub</c> state machine, which polls the change logs
+/// of the members.
+/// </summary>
 internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
 {
     private const long Bytes = 64 << 20;
@@ -21,7 +24,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         Random.Shared
     );
     private NodeContext _node = node;
-    private Pace? _pace; // while somebody watches
+    private Pace? _pace; // The ticker is null while there are no watchers.
     private bool _flushing;
 
     public ITimerScheduler Timers { get; set; } = null!;
@@ -64,18 +67,19 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         }
         if (_flushing)
             return;
-        // What has come together is answered together.
+        // Defer the flush behind the queued messages, so that their responses are batched.
         _flushing = true;
         Self.Tell(Flush.Instance, ActorRefs.NoSender);
     }
 
-    // Members write here, and clients by way of ClientsActor, which lets through questions only.
+    // Frames come from other members, and from clients through the client router, which forwards only watch requests.
     private void OnFrame(Frame frame, long now)
     {
         if (!_node.TryDecode(frame, out var message) || message is not (WatchQuestion or ChangesAnswer))
             _node.Counters.CountBadFrame();
         else if (message is WatchQuestion && Sender.Equals(Context.System.DeadLetters))
-            _node.Counters.CountBadFrame(); // it would count as one of this node's own clients
+            // A remote request without a sender is rejected, because it would be mistaken for a request from a local client.
+            _node.Counters.CountBadFrame();
         else if (message is WatchQuestion question)
             _hub.OnQuestion(
                 question,
@@ -93,7 +97,7 @@ internal sealed class WatchActor(NodeContext node) : UntypedActor, IWithTimers
         var (last, bytes) = (default(object), default(Frame));
         foreach (var (asker, answer) in _hub.Answers)
         {
-            // Many who are told the same cost one encoding.
+            // Encode a response only once if consecutive watchers receive the same instance.
             if (!ReferenceEquals(answer, last))
                 (last, bytes) = (answer, _node.Encode(answer));
             ((IActorRef)asker).Tell(bytes!, Self);
