@@ -7,14 +7,19 @@ using Firecloud.Transport;
 
 namespace Firecloud.Hosting;
 
-/// <summary>Firecloud in an ActorSystem that Akka.Hosting builds.</summary>
+/// <summary>Provides extension methods that add Firecloud to an actor system built with Akka.Hosting.</summary>
 public static class FirecloudHosting
 {
-    /// <summary>Sets the nodes' addresses without changing the system's remoting. See <see cref="FirecloudClient"/>.</summary>
+    /// <summary>
+    /// Configures the addresses of the Firecloud nodes that the actor system's <see cref="FirecloudClient"/> connects to. The
+    /// remoting configuration of the actor system is not changed.
+    /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
-    /// <param name="nodes">The host:port of one or more nodes. The client discovers the other nodes.</param>
+    /// <param name="nodes">
+    /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
+    /// </param>
     /// <param name="options">The client options. Only Secret, AllowInsecure and FastPath are used.</param>
-    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use Akka's.</param>
+    /// <param name="lease">The timeouts of <see cref="FirecloudLease"/>, or null to use the Akka.Coordination defaults.</param>
     public static AkkaConfigurationBuilder WithFirecloud(
         this AkkaConfigurationBuilder builder,
         IEnumerable<string> nodes,
@@ -33,8 +38,8 @@ public static class FirecloudHosting
     }
 
     /// <summary>
-    /// Runs a node in this actor system. All remoting of the system, including Akka.Cluster, then uses UDP, and the system has
-    /// the same name on all nodes.
+    /// Runs a Firecloud node inside the actor system. All remoting of the actor system, including Akka.Cluster, then uses UDP.
+    /// The actor system must have the same name on all nodes.
     /// </summary>
     /// <param name="builder">The builder of the actor system.</param>
     /// <param name="settings">The node's settings as HOCON, including its secrets. See docs/reference.md.</param>
@@ -56,8 +61,12 @@ public static class FirecloudHosting
             );
     }
 
-    /// <summary>The client of this system; it ends with the system.</summary>
-    /// <exception cref="ConfigurationException">Nobody said where the nodes are.</exception>
+    /// <summary>
+    /// Returns the Firecloud client of the actor system. The client is closed when the actor system terminates.
+    /// </summary>
+    /// <exception cref="ConfigurationException">
+    /// No node addresses are configured, and the actor system does not run a node.
+    /// </exception>
     public static FirecloudClient Firecloud(this ActorSystem system) => SystemClient.Of(system).Client;
 
     // Throws if secrets are configured outside WithFirecloudNode, where they would be ignored. The node's configuration includes

@@ -1,9 +1,9 @@
-// FirecloudLease.cs - a lease of Akka.Coordination: who has it may go on alone. It is a lock (Firecloud.Client/FirecloudLock.cs),
-// so it ends here before anybody else can have it.
+// The lease is implemented as a Firecloud lock (see FirecloudLock), so the holder considers the lease lost before any other
+// process can acquire it.
 //
-// NAME     of the holder: the owner's, and a random number for each time that it is taken. A process that starts again under its
-//          old name is another holder, as the old one may still run; and what is given back late takes nothing from who has it by
-//          then.
+// The holder name consists of the Akka owner name and a random number that is generated for each acquisition. A process that
+// restarts with the same owner name is therefore a different holder, which is necessary because the old process may still be
+// running. The random number also ensures that a delayed release request cannot remove the lease of a later holder.
 using System.Security.Cryptography;
 using System.Text;
 using Akka.Actor;
@@ -12,37 +12,50 @@ using Firecloud.Client;
 
 namespace Firecloud.Hosting;
 
-/// <summary>A lease kept by Firecloud. Akka creates it, by its setting <c>lease-implementation</c>.</summary>
+/// <summary>
+/// An Akka.Coordination lease that is stored in Firecloud. Akka creates instances of this class when the
+/// <c>lease-implementation</c> setting is <see cref="ConfigPath"/>.
+/// </summary>
 public sealed class FirecloudLease : Lease, IDisposable
 {
-    /// <summary>Its section in an ActorSystem's configuration, and its value for <c>lease-implementation</c>.</summary>
+    /// <summary>
+    /// The path of the lease's section in the actor system configuration. Use this path as the value of the
+    /// <c>lease-implementation</c> setting.
+    /// </summary>
     public const string ConfigPath = "akka.coordination.lease.firecloud";
 
     private readonly FirecloudClient _client;
     private readonly SemaphoreSlim _oneAtATime = new(1);
-    private LockKey? _wanted; // kept while it is not had: an answer that nobody knows is asked for again
+    // Kept until the lease is acquired, so that a retry after an unknown outcome uses the same holder name.
+    private LockKey? _wanted;
     private FirecloudLock? _held;
     private Action<Exception?>? _lost;
     private bool _isDisposed;
 
-    /// <param name="settings">From Akka.</param>
-    /// <param name="system">The system; <see cref="FirecloudHosting.WithFirecloud"/> says where its nodes are.</param>
+    /// <param name="settings">The lease settings that Akka.Coordination provides.</param>
+    /// <param name="system">
+    /// The actor system, configured with <see cref="FirecloudHosting.WithFirecloud"/> or running a Firecloud node.
+    /// </param>
     public FirecloudLease(LeaseSettings settings, ExtendedActorSystem system)
         : base(settings) => _client = SystemClient.Of(system).Client;
 
-    /// <summary>Takes the lease, or keeps it.</summary>
-    /// <returns>True after a write that was done; false while somebody else has it.</returns>
-    /// <exception cref="LeaseTimeoutException">Nobody can tell within the operation time-out.</exception>
+    /// <summary>Acquires the lease. If this instance already holds the lease, the call succeeds immediately.</summary>
+    /// <returns>True if this instance holds the lease; false if another owner holds it.</returns>
+    /// <exception cref="LeaseTimeoutException">
+    /// The cluster did not confirm the result within the lease operation timeout.
+    /// </exception>
     public override Task<bool> Acquire() => Acquire(null);
 
     /// <inheritdoc cref="Acquire()"/>
-    /// <param name="leaseLostCallback">Called once when the lease is lost, before anybody else can have it.</param>
+    /// <param name="leaseLostCallback">
+    /// A callback that is invoked once if the lease is lost, before any other owner can acquire the lease.
+    /// </param>
     public override async Task<bool> Acquire(Action<Exception?>? leaseLostCallback)
     {
-        // Twice, as what nobody knows is asked for again.
+        // Each request gets less than half of the operation timeout, because an unknown outcome requires a second request.
         var patience = Settings.TimeoutSettings.OperationTimeout * 0.45;
         if (!await _oneAtATime.WaitAsync(patience * 2).ConfigureAwait(false))
-            throw new LeaseTimeoutException($"{Settings.LeaseName} is being acquired or released already.");
+            throw new LeaseTimeoutException($"Timed out waiting for another acquire or release operation on the lease {Settings.LeaseName}.");
         try
         {
             ObjectDisposedException.ThrowIf(Volatile.Read(ref _isDisposed), this);
@@ -78,8 +91,11 @@ public sealed class FirecloudLease : Lease, IDisposable
         }
     }
 
-    /// <summary>Gives the lease back, also one that is being acquired.</summary>
-    /// <returns>True: this object does not have it any more.</returns>
+    /// <summary>
+    /// Releases the lease. If an acquire operation is in progress, this method waits for that operation and then releases the
+    /// lease.
+    /// </summary>
+    /// <returns>Always true, because this instance no longer holds the lease when the task completes.</returns>
     public override async Task<bool> Release()
     {
         await _oneAtATime.WaitAsync().ConfigureAwait(false);
@@ -99,7 +115,10 @@ public sealed class FirecloudLease : Lease, IDisposable
         }
     }
 
-    /// <summary>Whether this object has the lease, by a clock that nobody sets.</summary>
+    /// <summary>
+    /// Returns true if this instance currently holds the lease. The check uses the local monotonic clock and does not contact the
+    /// cluster.
+    /// </summary>
     public override bool CheckLease() => Volatile.Read(ref _held) is { IsHeld: true };
 
     /// <summary>

@@ -6,8 +6,8 @@ using Akka.Hosting.Coordination;
 namespace Firecloud.Hosting;
 
 /// <summary>
-/// <see cref="FirecloudLease"/> for the options of Akka.Cluster.Hosting: lease-majority of the split brain resolver, singletons,
-/// sharding.
+/// Selects and configures <see cref="FirecloudLease"/> in Akka.Cluster.Hosting options, such as those of the lease-majority split
+/// brain resolver, cluster singletons and cluster sharding.
 /// </summary>
 public sealed class FirecloudLeaseOption : LeaseOptionBase
 {
@@ -17,13 +17,15 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
     /// <inheritdoc/>
     public override Type Class => typeof(FirecloudLease);
 
-    /// <summary>How long a lease lasts when its holder is not heard of any more. Default 2 minutes, as Akka has it.</summary>
+    /// <summary>
+    /// Gets or sets how long the lease remains valid after its last renewal. The default is 2 minutes, as in Akka.Coordination.
+    /// </summary>
     public TimeSpan HeartbeatTimeout { get; set; } = TimeSpan.FromMinutes(2);
 
-    /// <summary>How often a holder renews it. Default 12 s.</summary>
+    /// <summary>Gets or sets the interval at which the holder renews the lease. The default is 12 seconds.</summary>
     public TimeSpan HeartbeatInterval { get; set; } = TimeSpan.FromSeconds(12);
 
-    /// <summary>How long taking one may last. Default 5 s.</summary>
+    /// <summary>Gets or sets the timeout for acquiring the lease. The default is 5 seconds.</summary>
     public TimeSpan OperationTimeout { get; set; } = TimeSpan.FromSeconds(5);
 
     internal static Config Default => ConfigurationFactory.ParseString(new FirecloudLeaseOption().Hocon);
@@ -38,9 +40,12 @@ public sealed class FirecloudLeaseOption : LeaseOptionBase
             }
             """;
 
-    /// <summary>Adds its section; WithFirecloud does that.</summary>
-    /// <param name="builder">The system's.</param>
-    /// <param name="setup">Not used.</param>
+    /// <summary>
+    /// Adds the lease's section to the actor system configuration. <see cref="FirecloudHosting.WithFirecloud"/> calls this method
+    /// automatically.
+    /// </summary>
+    /// <param name="builder">The builder of the actor system.</param>
+    /// <param name="setup">An Akka setup object. This parameter is ignored.</param>
     public override void Apply(AkkaConfigurationBuilder builder, Setup? setup = null) =>
         builder.AddHocon(Hocon, HoconAddMode.Prepend);
 }

@@ -7,7 +7,8 @@ using Firecloud.Transport;
 namespace Firecloud.Hosting;
 
 /// <summary>
-/// The one client of an ActorSystem: of the node in it, or of the nodes in its setting <c>akka.firecloud.nodes</c>.
+/// An Akka extension that holds the shared Firecloud client of an actor system. The client connects to the nodes listed in
+/// <c>akka.firecloud.nodes</c>, or uses the node that runs in the actor system if that list is empty.
 /// </summary>
 public sealed class SystemClient : IExtension
 {
@@ -25,7 +26,7 @@ public sealed class SystemClient : IExtension
         if (nodes.Count == 0 && LocalGateways.Find(system) is null)
         {
             throw new ConfigurationException(
-                $"{system.Name} does not know where Firecloud is: give WithFirecloud the nodes, or run one with WithFirecloudNode."
+                $"The actor system {system.Name} does not know where Firecloud is running. Pass the node addresses to WithFirecloud, or run a node with WithFirecloudNode."
             );
         }
         var secret = config.GetString("secret", "");
@@ -38,7 +39,7 @@ public sealed class SystemClient : IExtension
         Client = FirecloudClient.For(system, options, [.. nodes]);
     }
 
-    /// <summary>The client. It ends with the system.</summary>
+    /// <summary>Gets the client, which is closed when the actor system terminates.</summary>
     public FirecloudClient Client { get; }
 
     internal static SystemClient Of(ActorSystem system) => system.WithExtension<SystemClient, Provider>();

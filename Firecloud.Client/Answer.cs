@@ -3,96 +3,128 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>What became of an operation: <see cref="Done{T}"/>, <see cref="Refused{T}"/> or <see cref="Unknown{T}"/>.</summary>
-/// <typeparam name="T">The operation's result.</typeparam>
+/// <summary>
+/// The outcome of an operation, which is <see cref="Done{T}"/>, <see cref="Refused{T}"/> or <see cref="Unknown{T}"/>.
+/// </summary>
+/// <typeparam name="T">The type of the value that a successful operation returns.</typeparam>
 public abstract record Answer<T>
 {
     private protected Answer() { }
 
-    /// <summary>True for <see cref="Done{T}"/>.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the operation succeeded, which means that this result is a <see cref="Done{T}"/>.
+    /// </summary>
     public bool IsDone => this is Done<T>;
 
-    /// <summary>The result.</summary>
-    /// <exception cref="FirecloudException">It was refused, or its outcome is unknown.</exception>
+    /// <summary>Gets the value that the operation returned, or throws if the operation did not succeed.</summary>
+    /// <exception cref="FirecloudException">The operation was refused, or its outcome is unknown.</exception>
     public T Result =>
         this switch
         {
             Done<T> done => done.Value,
             Refused<T> refused => throw new FirecloudException(refused.Message, mayHaveHappened: false),
             Unknown<T> unknown => throw new FirecloudException(unknown.Message, mayHaveHappened: true),
-            _ => throw new InvalidOperationException("There are three kinds of answer."),
+            _ => throw new InvalidOperationException("Unexpected result type. A result must be Done, Refused or Unknown."),
         };
 
-    /// <summary>Of this type's own members none is printed: the result throws where there is none.</summary>
-    /// <param name="builder">Not used.</param>
+    /// <summary>
+    /// Excludes the members of this base type from <c>ToString</c>, because <see cref="Result"/> throws if the operation did not
+    /// succeed.
+    /// </summary>
+    /// <param name="builder">The builder of the string representation. This method appends nothing to it.</param>
     protected virtual bool PrintMembers(StringBuilder builder) => false;
 }
 
-/// <summary>It was done, exactly once.</summary>
-/// <typeparam name="T">The operation's result.</typeparam>
-/// <param name="Value">The result.</param>
+/// <summary>The result of an operation that succeeded. The operation took effect exactly once.</summary>
+/// <typeparam name="T">The type of the value that the operation returned.</typeparam>
+/// <param name="Value">The value that the operation returned.</param>
 public sealed record Done<T>(T Value) : Answer<T>;
 
-/// <summary>It was certainly not done and never will be: it is safe to try again.</summary>
-/// <typeparam name="T">The operation's result.</typeparam>
-/// <param name="Reason">Why.</param>
-/// <param name="Message">Why, with values, limits and the remedy.</param>
-/// <param name="VotesReachable">For want of a quorum: votes that could be reached.</param>
-/// <param name="VotesNeeded">For want of a quorum: votes needed.</param>
+/// <summary>The result of an operation that did not take effect and never will. The operation is safe to retry.</summary>
+/// <typeparam name="T">The type of the value that a successful operation returns.</typeparam>
+/// <param name="Reason">The reason why the operation was refused.</param>
+/// <param name="Message">A human-readable error message that includes the relevant values, limits and remedy.</param>
+/// <param name="VotesReachable">
+/// The number of votes that were reachable, if the operation was refused because no quorum was available.
+/// </param>
+/// <param name="VotesNeeded">
+/// The number of votes that form a quorum, if the operation was refused because no quorum was available.
+/// </param>
 public sealed record Refused<T>(RefusalReason Reason, string Message, int VotesReachable, int VotesNeeded) : Answer<T>;
 
-/// <summary>It may have been done, or may yet be, at most once. Get the key before you try again.</summary>
-/// <typeparam name="T">The operation's result.</typeparam>
-/// <param name="Message">What is known.</param>
+/// <summary>
+/// The result of an operation whose outcome is unknown. The operation may have taken effect or may still take effect, but at most
+/// once. Read the key before you retry.
+/// </summary>
+/// <typeparam name="T">The type of the value that a successful operation returns.</typeparam>
+/// <param name="Message">A human-readable message that explains why the outcome is unknown.</param>
 public sealed record Unknown<T>(string Message) : Answer<T>;
 
-/// <summary>The result of an operation that was not done was asked for.</summary>
+/// <summary>Thrown when an operation was refused, its outcome is unknown, or the client cannot connect.</summary>
 public sealed class FirecloudException : Exception
 {
-    /// <summary>Creates the exception without a message.</summary>
+    /// <summary>Initializes a new instance of the <see cref="FirecloudException"/> class.</summary>
     public FirecloudException() { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">What happened.</param>
+    /// <summary>Initializes a new instance of the <see cref="FirecloudException"/> class with an error message.</summary>
+    /// <param name="message">The message that describes the error.</param>
     public FirecloudException(string message)
         : base(message) { }
 
-    /// <summary>Creates the exception around another one.</summary>
-    /// <param name="message">What happened.</param>
-    /// <param name="innerException">The cause.</param>
+    /// <summary>
+    /// Initializes a new instance of the <see cref="FirecloudException"/> class with an error message and an inner exception.
+    /// </summary>
+    /// <param name="message">The message that describes the error.</param>
+    /// <param name="innerException">The exception that caused this exception.</param>
     public FirecloudException(string message, Exception innerException)
         : base(message, innerException) { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">What happened.</param>
-    /// <param name="mayHaveHappened">True when the operation may have taken effect.</param>
+    /// <summary>
+    /// Initializes a new instance of the <see cref="FirecloudException"/> class with an error message and a flag that indicates
+    /// whether the outcome is unknown.
+    /// </summary>
+    /// <param name="message">The message that describes the error.</param>
+    /// <param name="mayHaveHappened">True if the operation may have taken effect despite the error.</param>
     public FirecloudException(string message, bool mayHaveHappened)
         : base(message) => MayHaveHappened = mayHaveHappened;
 
-    /// <summary>True when the operation may have taken effect.</summary>
+    /// <summary>Gets a value indicating whether the operation may have taken effect despite the error.</summary>
     public bool MayHaveHappened { get; }
 }
 
-/// <summary>A value and its version.</summary>
-/// <param name="Value">The bytes; don't change them.</param>
-/// <param name="Version">Grows with every write of the key, also across its deletion.</param>
+/// <summary>The stored value of a key, together with its version.</summary>
+/// <param name="Value">The bytes of the value. The caller must not modify the underlying memory.</param>
+/// <param name="Version">
+/// The version of the value. The version increases with every write to the key, even if the key is deleted and recreated.
+/// </param>
 public sealed record Entry(ReadOnlyMemory<byte> Value, EntryVersion Version)
 {
-    /// <summary>When it expires, by the clock of the node that owns the key; null for never.</summary>
+    /// <summary>
+    /// Gets the time at which the value expires, or null if the value never expires. The time refers to the clock of the node
+    /// that owns the key.
+    /// </summary>
     public DateTimeOffset? ExpiresAt { get; init; }
 
-    /// <summary>The value as UTF-8 text.</summary>
+    /// <summary>Gets the value decoded as UTF-8 text.</summary>
     public string Text => System.Text.Encoding.UTF8.GetString(Value.Span);
 }
 
-/// <summary>A write that returned what was there before.</summary>
-/// <param name="Old">The value before; null for none.</param>
-/// <param name="OldKnown">False when a retry found the write done and its old value not kept any more.</param>
-/// <param name="Version">The version written; none after a delete.</param>
+/// <summary>The result of a put or delete that returns the previous value of the key.</summary>
+/// <param name="Old">The value before the write, or null if the key did not exist or the previous value is unknown.</param>
+/// <param name="OldKnown">
+/// True if the previous value is known. False if a retry found that the write had already been applied, but the cluster no longer
+/// retains the previous value.
+/// </param>
+/// <param name="Version">The version of the new value, or <see cref="EntryVersion.None"/> after a delete.</param>
 public sealed record Replaced(ReadOnlyMemory<byte>? Old, bool OldKnown, EntryVersion Version);
 
-/// <summary>What a compare-and-set came to.</summary>
-/// <param name="Swapped">True when the condition held and the value was set.</param>
-/// <param name="Version">The version written, when swapped.</param>
-/// <param name="Current">When not swapped: what is there instead, null for nothing or if it is not known any more.</param>
+/// <summary>The result of a compare-and-set operation.</summary>
+/// <param name="Swapped">True if the condition was met and the write was applied.</param>
+/// <param name="Version">
+/// The version of the new value if the write was applied; otherwise <see cref="EntryVersion.None"/>.
+/// </param>
+/// <param name="Current">
+/// The entry that failed the condition. Null if the write was applied, the key does not exist, or the cluster no longer retains
+/// that entry.
+/// </param>
 public sealed record Swap(bool Swapped, EntryVersion Version, Entry? Current);

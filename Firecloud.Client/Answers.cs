@@ -2,10 +2,10 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>A gateway's result, as callers see it.</summary>
+/// <summary>Converts the gateway's <see cref="OperationResult"/> to the result types of the public API.</summary>
 internal static class Answers
 {
-    // One delegate each for the life of the process: operations are many.
+    // The delegates are cached in static fields so that operations do not allocate them.
     public static readonly Func<OperationResult, OperationResult> AsItIs = r => r;
     public static readonly Func<OperationResult, Answer<Entry?>> ToEntry = r => Of(r, EntryOf);
     public static readonly Func<OperationResult, Answer<EntryVersion>> ToVersion = r => Of(r, done => done.Version);
@@ -17,7 +17,7 @@ internal static class Answers
         r is { Kind: ResultKind.Done, Outcome: Outcome.NotANumber }
             ? new Refused<long>(
                 RefusalReason.BadRequest,
-                "The value is not a whole number of 64 bits to which that can be added. Nothing was written.",
+                "The stored value is not a 64-bit integer, or the increment would overflow. Nothing was written.",
                 0,
                 0
             )
@@ -36,14 +36,16 @@ internal static class Answers
             ? null
             : new Entry(result.Value, result.Version)
             {
-                // The last that there is lies beyond what a date can say.
+                // Times after the end of the year 9999 cannot be represented as a DateTimeOffset and are reported as no
+                // expiration.
                 ExpiresAt = result.ExpiresAt is 0 or > 253_402_300_799_999
                     ? null
                     : DateTimeOffset.FromUnixTimeMilliseconds(result.ExpiresAt),
             };
 
     public static Replaced ReplacedOf(OperationResult result) =>
-        // Not "null : …": that null would become an empty value, by way of the conversion from an array.
+        // Use default instead of a null literal, because the implicit conversion from an array would turn null into an empty
+        // value.
         new(
             result.Value is null ? default(ReadOnlyMemory<byte>?) : new ReadOnlyMemory<byte>(result.Value),
             result.ValueKnown,

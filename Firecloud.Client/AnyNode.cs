@@ -4,10 +4,11 @@ using Firecloud.Protocol.Wire;
 namespace Firecloud.Client;
 
 /// <summary>
-/// Asks questions that any node can answer. The first of them answers as long as it can; any other goes on where it stopped.
+/// Sends requests that any node can serve, such as key listings and watch polls. Requests go to the same node until that node
+/// fails, and then fail over to another node.
 /// </summary>
-/// <param name="client">The client.</param>
-/// <param name="answerTime">How long one node has.</param>
+/// <param name="client">The client that sends the requests.</param>
+/// <param name="answerTime">The time to wait for one node before trying the next node.</param>
 internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
 {
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
@@ -19,11 +20,11 @@ internal sealed class AnyNode(FirecloudClient client, TimeSpan answerTime)
     /// <summary>The reason why the last attempt failed, or an empty string after a success.</summary>
     public string LastError { get; private set; } = "";
 
-    /// <summary>Asks until a node answers.</summary>
-    /// <param name="question">The question.</param>
-    /// <param name="patience">For how long.</param>
-    /// <param name="stop">Ends it.</param>
-    /// <exception cref="FirecloudException">None did.</exception>
+    /// <summary>Sends a request, and retries at other nodes until a node returns a response of the expected type.</summary>
+    /// <param name="question">The request to send.</param>
+    /// <param name="patience">The total time after which no further attempt is started.</param>
+    /// <param name="stop">A token that cancels the request.</param>
+    /// <exception cref="FirecloudException">No node served the request in time, or the client was closed.</exception>
     public async Task<T> AskAsync<T>(object question, TimeSpan patience, CancellationToken stop)
     {
         var clock = System.Diagnostics.Stopwatch.StartNew();

@@ -1,6 +1,8 @@
-// ClientActor.cs - a client is its own gateway (protocol.md section 6): it keeps ids, attempts, ballots and floors, so that a
-// request goes on at another node exactly where it was. Drives Protocol/Gateway as the nodes' coordinators do, and LinkView as
-// their LinksActors do.
+// A remote client acts as its own gateway (see "At-most-once execution" in docs/protocol.md). The client keeps the ID, attempt
+// number and ballots of each request, so that a request can be retried at another node without being applied twice.
+//
+// This actor hosts the Gateway and ReachabilityView state machines, which on a node are hosted by the coordinator actors and the
+// MembershipActor.
 using Akka.Actor;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol;
@@ -10,12 +12,12 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
-/// <summary>Sends a client's requests to the nodes.</summary>
+/// <summary>Sends a client's requests to the cluster nodes, and tracks which nodes are reachable.</summary>
 internal sealed class ClientActor : UntypedActor, IWithTimers
 {
     private const int MaxWaiting = 16384;
     private const int DeafAfterMs = 3000;
-    private const int AskAllEvery = 8; // rounds of greetings
+    private const int AskAllEvery = 8; // Measured in heartbeat rounds.
     private static readonly TimeSpan TickInterval = TimeSpan.FromMilliseconds(50);
 
     private readonly IReadOnlyList<Member> _contacts;
@@ -36,8 +38,9 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
     private IActorRef[] _nodes = [];
     private LinkView _links = new(0, -1, DeafAfterMs);
     private readonly Newcomers _newcomers = new();
-    private uint _voting; // members that said last that they vote
-    private uint _settling; // members that the gateway does not prefer yet
+    private uint _voting; // A bit mask of the members whose last heartbeat response reported that they can vote.
+    // A bit mask of the members that are still warming up, which the gateway avoids if possible.
+    private uint _settling;
     private ulong _serial;
     private long _lastGreetingMs = long.MinValue / 2;
     private uint _askedAfterEpoch;
@@ -107,7 +110,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
                 _flushing = false;
                 Send();
                 return;
-            case IReadOnlyList<PendingRequest> batch: // last: a test for this interface costs more than all others
+            // This case comes last, because an interface type test costs more than all the other tests.
+            case IReadOnlyList<PendingRequest> batch:
                 foreach (var each in batch)
                     Take(each);
                 break;
@@ -119,8 +123,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         if (_flushing || _gateway is null)
             return;
         _flushing = true;
-        // Callers that were answered ask again at once. They are queued before this, so their next requests go together, and not
-        // the first of them alone.
+        // After a response, defer the flush through the thread pool. The continuations of the completed calls are queued first
+        // and often submit new requests, which are then sent in one batch.
         if (message is Frame)
         {
             ThreadPool.UnsafeQueueUserWorkItem(static self => self.Tell(Flush.Instance, ActorRefs.NoSender), Self, false);
@@ -160,7 +164,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             request.Complete(
                 OperationResult.Refused(
                     RefusalReason.Busy,
-                    $"{MaxWaiting} requests wait for the first node to answer. Nothing was written; try again later."
+                    $"{MaxWaiting} requests are already waiting for the client to connect to a node. Nothing was written. Try again later."
                 )
             );
         }
@@ -175,7 +179,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         _gateway?.Cancel(request);
         if (_waiting.RemoveAll(w => w.Request == request) > 0)
         {
-            request.Complete(OperationResult.Refused(RefusalReason.Cancelled, "It was cancelled. Nothing was written."));
+            request.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
         }
     }
 
@@ -188,7 +192,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         }
         catch (MalformedBytesException)
         {
-            return; // not a message: nothing is done with it
+            return; // Ignore frames that cannot be decoded.
         }
         if (message is ConfigurationReply reply && IsFrom(reply))
             OnConfiguration(reply);
@@ -210,7 +214,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         }
     }
 
-    // A ballot of a later epoch: the members have changed since this client was told who they are.
+    // Requests the current configuration if a ballot belongs to a newer epoch, because the membership has then changed since the
+    // client last received it.
     private void AskAfter(Ballot ballot, int member)
     {
         if (ballot.Epoch <= _configuration!.Epoch || ballot.Epoch <= _askedAfterEpoch)
@@ -219,8 +224,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         Greet(member);
     }
 
-    // Whoever holds the clients' secret can write to this actor. What counts as a member's word comes from that member's address,
-    // which the transport has authenticated.
+    // Checks that the current message really comes from the given member. Any process with the client secret can send messages to
+    // this actor, so the member index in a message is checked against the sender address that the transport has authenticated.
     private bool IsFrom(int member) => _byAddress.TryGetValue(Sender.Path.Address, out var sender) && sender == member;
 
     private bool IsFrom(ConfigurationReply reply) =>
@@ -269,7 +274,7 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
             // The transport reports each session only once, so the new view must be initialized with the existing sessions.
             if (PeerDirectory.Of(Context.System).IsReachable(_nodes[i].Path.Address))
                 _links.SetPassing(i, true);
-            // Who stays in its place is as it was.
+            // Carry over the reachability and voting state of each reachable member that keeps its slot in the new configuration.
             if (
                 before is null
                 || i >= before.Members.Count
@@ -311,7 +316,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         Steer();
     }
 
-    // Without any that votes, one that does not says why, or passes requests on.
+    // Updates the set of members that the gateway may send to. If no voting member is reachable, the gateway uses a non-voting
+    // member, which forwards the request or returns the reason for refusing it.
     private void Steer()
     {
         _settling = Settling();
@@ -388,8 +394,8 @@ internal sealed class ClientActor : UntypedActor, IWithTimers
         request.Complete(
             OperationResult.Refused(
                 RefusalReason.TimedOut,
-                $"None of {string.Join(", ", _contacts)} answered within {request.TimeoutMs} ms. "
-                    + "Nothing was written; check the addresses."
+                $"None of the nodes {string.Join(", ", _contacts)} responded within {request.TimeoutMs} ms. "
+                    + "Nothing was written. Check the node addresses."
             )
         );
 

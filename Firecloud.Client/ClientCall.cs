@@ -3,7 +3,7 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>A request of this client.</summary>
+/// <summary>An operation that the client has submitted, together with its completion state.</summary>
 /// <remarks>
 /// Any thread may complete a call, for example when the client closes. To keep such races from producing a false Refused result,
 /// this class enforces two rules. A call that is refused before it is sent is never sent. A write that was sent is reported as
@@ -20,13 +20,13 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
         Completed,
     }
 
-    /// <summary>It has its answer; any thread.</summary>
+    /// <summary>Gets a value indicating whether the call has a result. This property is thread-safe.</summary>
     public bool IsAnswered => _state == State.Completed;
 
-    /// <summary>Of the answer, once it is there.</summary>
+    /// <summary>Gets the kind of the result. The value is valid only after the call has completed.</summary>
     public ResultKind Kind { get; private set; }
 
-    /// <summary>Of a refusal.</summary>
+    /// <summary>Gets the refusal reason. The value is valid only if the call was refused.</summary>
     public RefusalReason Reason { get; private set; }
 
     /// <summary>Completes the call with the first result. Later results are ignored.</summary>
@@ -55,13 +55,15 @@ internal abstract class ClientCall(Key key, Operation operation, int timeoutMs) 
     protected abstract void Answer(in OperationResult result);
 }
 
-/// <summary>A request of this client, whose answer is a task.</summary>
-/// <typeparam name="T">The answer as its caller sees it.</typeparam>
-/// <param name="key">The key.</param>
-/// <param name="operation">What to do.</param>
-/// <param name="timeoutMs">Time to answer, in milliseconds.</param>
-/// <param name="convert">Makes the answer of the gateway's; must not throw.</param>
-/// <param name="underWay">Where it is while it has no answer.</param>
+/// <summary>A client call that delivers its result through a task.</summary>
+/// <typeparam name="T">The type of the result that the caller receives.</typeparam>
+/// <param name="key">The key to operate on.</param>
+/// <param name="operation">The operation to execute.</param>
+/// <param name="timeoutMs">The timeout of the operation, in milliseconds.</param>
+/// <param name="convert">
+/// A function that converts the gateway's result to the caller's result type. The function must not throw.
+/// </param>
+/// <param name="underWay">The client's set of in-flight calls, from which the call removes itself when it completes.</param>
 internal sealed class ClientCall<T>(
     Key key,
     Operation operation,
@@ -72,7 +74,7 @@ internal sealed class ClientCall<T>(
 {
     private readonly TaskCompletionSource<T> _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
-    /// <summary>Completes with the answer; never fails.</summary>
+    /// <summary>Gets a task that completes with the result of the call. The task never faults.</summary>
     public Task<T> Task => _done.Task;
 
     protected override void Answer(in OperationResult result)

@@ -1,4 +1,4 @@
-// ClientSystem.cs - the ActorSystem that a client has to itself.
+// Configures and creates the private actor system of a client that does not use the application's actor system.
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
@@ -9,13 +9,16 @@ using Firecloud.Transport;
 
 namespace Firecloud.Client;
 
-/// <summary>No address of this machine leads to the nodes yet, or a name is not known: it may be soon.</summary>
+/// <summary>
+/// Thrown when a node's host name cannot be resolved or this machine has no route to the node. The condition may be temporary, so
+/// the caller retries.
+/// </summary>
 internal sealed class NoWayYetException(string message, Exception cause) : Exception(message, cause);
 
 internal static class ClientSystem
 {
-    /// <summary>The configuration of a client's system, but for its address.</summary>
-    /// <exception cref="FirecloudException">The secret can't be used.</exception>
+    /// <summary>Builds the configuration of a client's actor system, except for the local address.</summary>
+    /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public static Config ConfigOf(FirecloudClientOptions options)
     {
         var config = ConfigurationFactory
@@ -43,12 +46,16 @@ internal static class ClientSystem
         }
     }
 
-    /// <summary>Creates the system, under the address from which this machine reaches a node.</summary>
-    /// <param name="node">The node.</param>
-    /// <param name="config">From <see cref="ConfigOf"/>.</param>
-    /// <param name="log">Gets the errors; null: the error stream does.</param>
-    /// <exception cref="NoWayYetException">There is none yet.</exception>
-    /// <exception cref="FirecloudException">It can't start, for example because a library is missing.</exception>
+    /// <summary>
+    /// Creates the actor system and binds it to the local address from which this machine reaches the given node.
+    /// </summary>
+    /// <param name="node">The node whose route determines the local address.</param>
+    /// <param name="config">The configuration returned by <see cref="ConfigOf"/>.</param>
+    /// <param name="log">A callback that receives errors, or null to write errors to standard error.</param>
+    /// <exception cref="NoWayYetException">The node's host name cannot be resolved, or there is no route to the node.</exception>
+    /// <exception cref="FirecloudException">
+    /// The actor system cannot start, for example because a native library is missing.
+    /// </exception>
     public static ActorSystem Create(Member node, Config config, Action<string, Exception?>? log)
     {
         var address = ConfigurationFactory.ParseString($"akka.remote.firecloud-udp.hostname = \"{OwnAddress(node)}\"");
@@ -61,7 +68,7 @@ internal static class ClientSystem
         }
         catch (Exception e)
         {
-            throw new FirecloudException($"The client can't start: {e.GetBaseException().Message}", e);
+            throw new FirecloudException($"The client cannot start: {e.GetBaseException().Message}", e);
         }
     }
 
@@ -74,12 +81,12 @@ internal static class ClientSystem
         }
     }
 
-    /// <summary>Reads host:port, one or more.</summary>
-    /// <exception cref="ArgumentException">One is something else, or there is none.</exception>
+    /// <summary>Parses one or more node addresses of the form host:port.</summary>
+    /// <exception cref="ArgumentException">The list is empty, or an address is not of the form host:port.</exception>
     public static List<Member> Addresses(IReadOnlyList<string> nodes)
     {
         if (nodes.Count == 0)
-            throw new ArgumentException("No node was named; give at least one as host:port.", nameof(nodes));
+            throw new ArgumentException("No node address was specified. Specify at least one address as host:port.", nameof(nodes));
         var members = new List<Member>();
         foreach (var text in nodes)
         {
@@ -90,11 +97,12 @@ internal static class ClientSystem
         return members;
     }
 
-    /// <summary>A text as HOCON has it.</summary>
+    /// <summary>Escapes and quotes a string for use in HOCON.</summary>
     public static string Quoted(string text) =>
         $"\"{text.Replace("\\", "\\\\", StringComparison.Ordinal).Replace("\"", "\\\"", StringComparison.Ordinal)}\"";
 
-    // The address that this machine would send from: nodes answer to it. Connecting a UDP socket sends nothing.
+    // Returns the local address that this machine uses to reach the node, which is the address that nodes respond to. Connecting
+    // a UDP socket only selects a route and sends no packets.
     private static string OwnAddress(Member node)
     {
         try
@@ -105,7 +113,7 @@ internal static class ClientSystem
         }
         catch (SocketException e)
         {
-            throw new NoWayYetException($"{node} can't be reached: {e.Message}. Check the host name.", e);
+            throw new NoWayYetException($"{node} is unreachable: {e.Message}. Check the host name.", e);
         }
     }
 }

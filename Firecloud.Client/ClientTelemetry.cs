@@ -5,12 +5,15 @@ using Firecloud.Protocol;
 namespace Firecloud.Client;
 
 /// <summary>
-/// What OpenTelemetry sees of a client, by its conventions for databases: the meter and the source of activities are named
-/// <see cref="Name"/>. Where nobody listens nothing is measured.
+/// Provides the client's metrics and traces, which follow the OpenTelemetry semantic conventions for databases. The meter and the
+/// activity source are both named <see cref="Name"/>. Nothing is measured unless a listener is attached.
 /// </summary>
 public static class ClientTelemetry
 {
-    /// <summary>For <c>AddMeter</c> and <c>AddSource</c>.</summary>
+    /// <summary>
+    /// The name of the meter and the activity source. Pass this name to OpenTelemetry's <c>AddMeter</c> and <c>AddSource</c>
+    /// methods.
+    /// </summary>
     public const string Name = "Firecloud.Client";
 
     private const string System = "firecloud";
@@ -20,28 +23,32 @@ public static class ClientTelemetry
     private static readonly Histogram<double> Duration = Meter.CreateHistogram<double>(
         "db.client.operation.duration",
         "s",
-        "How long operations take, from the call to the answer."
+        "Duration of client operations, from the call until the result is available."
     );
 
     internal static bool IsOn => Duration.Enabled || Source.HasListeners();
 
-    /// <summary>Begins the activity of an operation; whoever runs it goes on with it.</summary>
-    /// <returns>Null where nobody listens.</returns>
+    /// <summary>
+    /// Starts the activity of an operation, and attaches the trace context to the request so that the nodes can continue the
+    /// trace.
+    /// </summary>
+    /// <returns>The activity, or null if no listener is attached.</returns>
     internal static Activity? Begin(PendingRequest call)
     {
         var caller = Activity.Current;
         var activity = Source.StartActivity($"{call.Operation.Kind}", ActivityKind.Client);
-        // One that has ended can't be set again; a background task that its request has left behind has none.
+        // Restore the caller's activity. A stopped activity cannot be made current again, which happens when a background task
+        // outlives its request, so null is used instead.
         Activity.Current = caller is { IsStopped: true } ? null : caller;
         if ((activity ?? caller) is { IdFormat: ActivityIdFormat.W3C } parent)
             call.TraceParent = parent.Id;
         return activity;
     }
 
-    /// <summary>Waits for an answer, and tells of it.</summary>
-    /// <param name="call">The operation.</param>
-    /// <param name="answer">Its answer.</param>
-    /// <param name="activity">From <see cref="Begin"/>.</param>
+    /// <summary>Waits for the result of an operation, and records the duration and the outcome.</summary>
+    /// <param name="call">The operation to measure.</param>
+    /// <param name="answer">The task that completes with the result of the operation.</param>
+    /// <param name="activity">The activity returned by <see cref="Begin"/>, or null if the operation is not traced.</param>
     internal static async Task<T> TellAsync<T>(ClientCall<T> call, Task<T> answer, Activity? activity)
     {
         var name = $"{call.Operation.Kind}";

@@ -1,5 +1,6 @@
-// ConnectingStore.cs - nodes elsewhere, by an ActorSystem that is created beside the caller: an application may start before any
-// node does, and before its names are known. Operations wait meanwhile, for as long as each has time.
+// A connection to remote nodes that creates its own actor system in the background. An application can therefore start before the
+// nodes are running and before their host names can be resolved. Operations that are submitted in the meantime are queued until
+// their timeout expires.
 using Akka.Actor;
 using Akka.Configuration;
 using Firecloud.Protocol;
@@ -22,10 +23,10 @@ internal sealed class ConnectingStore : IStore
     private readonly TaskCompletionSource<RemoteStore> _store = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly Task _starting;
     private volatile RemoteStore? _ready;
-    private volatile Exception? _last; // why there is none yet
+    private volatile Exception? _last; // The most recent error that prevented the connection from being created.
     private int _isClosed;
 
-    /// <exception cref="FirecloudException">The secret can't be used.</exception>
+    /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
     public ConnectingStore(IReadOnlyList<Member> nodes, FirecloudClientOptions options, TimeProvider time)
     {
         (_nodes, _options, _time, _config) = (nodes, options, time, ClientSystem.ConfigOf(options));
@@ -57,12 +58,13 @@ internal sealed class ConnectingStore : IStore
         lock (_gate)
         {
             if (_waiting.RemoveAll(w => w.Request == request) > 0)
-                request.Complete(OperationResult.Refused(RefusalReason.Cancelled, "It was cancelled. Nothing was written."));
+                request.Complete(OperationResult.Refused(RefusalReason.Cancelled, "The operation was cancelled. Nothing was written."));
         }
         _ready?.Cancel(request);
     }
 
-    public void RaiseFloors(EntryVersion floor) => _ready!.RaiseFloors(floor); // who does that is connected
+    // Callers wait for the connection first, so the field is not null.
+    public void RaiseFloors(EntryVersion floor) => _ready!.RaiseFloors(floor);
 
     public async Task ConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken)
     {
@@ -95,7 +97,7 @@ internal sealed class ConnectingStore : IStore
     private async Task<ActorSystem> FindSystemAsync() =>
         await (await _store.Task.ConfigureAwait(false)).Started.ConfigureAwait(false);
 
-    // Returns the store where there is one by now.
+    // Returns the connection if it has become ready in the meantime. Otherwise, queues or refuses the request and returns null.
     private RemoteStore? Wait(PendingRequest request)
     {
         lock (_gate)
@@ -107,7 +109,7 @@ internal sealed class ConnectingStore : IStore
             else if (_waiting.Count < MaxWaiting)
                 _waiting.Add((request, _time.MonotonicMs() + request.TimeoutMs));
             else
-                request.Complete(OperationResult.Refused(RefusalReason.Busy, $"{MaxWaiting} requests wait for the first node."));
+                request.Complete(OperationResult.Refused(RefusalReason.Busy, $"{MaxWaiting} requests are already waiting for the client to connect to a node."));
             return null;
         }
     }
@@ -144,7 +146,8 @@ internal sealed class ConnectingStore : IStore
         _store.TrySetCanceled(_closing.Token);
     }
 
-    // In their order, and before any later one.
+    // Submits the queued requests, or refuses them if the connection failed. The lock keeps the requests in order and ahead of
+    // any new request.
     private void Release(RemoteStore? store)
     {
         lock (_gate)

@@ -2,23 +2,25 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>When a value expires.</summary>
+/// <summary>Specifies when a value expires.</summary>
 public readonly record struct Expiry
 {
-    private readonly long _ms; // since 1970, or from now; 0 is never
+    // Milliseconds since the Unix epoch, or a duration if IsFromNow is true. 0 means no expiration.
+    private readonly long _ms;
 
     private Expiry(long ms, bool isFromNow, bool keeps) => (_ms, IsFromNow, Keeps) = (ms, isFromNow, keeps);
 
     /// <summary>
-    /// So long after it was written or last got by <see cref="FirecloudClient.GetAndRenewAsync"/>: for what is kept while it is
-    /// used. It may last longer when nodes fail, and never less.
+    /// Creates a sliding expiration. The value expires when the given time has passed since the value was written or last read
+    /// with <see cref="FirecloudClient.GetAndRenewAsync"/>. Node failures can delay the expiration, but never make the value
+    /// expire early.
     /// </summary>
     public static Expiry WhenIdleFor(TimeSpan time) => After(time) with { IsLease = true };
 
-    /// <summary>It does not. The default.</summary>
+    /// <summary>Gets an expiration with which the value never expires. This is the default.</summary>
     public static Expiry Never => default;
 
-    /// <summary>As it is: the value that is there may have an expiry, and the new one has the same.</summary>
+    /// <summary>Gets an expiration that makes the new value keep the expiration of the value that it replaces.</summary>
     public static Expiry Same { get; } = new(0, false, keeps: true);
 
     internal bool Keeps { get; }
@@ -27,13 +29,19 @@ public readonly record struct Expiry
 
     private bool IsLease { get; init; }
 
-    /// <summary>After so long, to the millisecond, from when the key's owner takes the write; 0 or less is at once.</summary>
+    /// <summary>
+    /// Creates an expiration relative to the time at which the node that owns the key processes the write. The duration has
+    /// millisecond precision. With a duration below 1 ms, the value expires immediately.
+    /// </summary>
     public static Expiry After(TimeSpan time) =>
         time.TotalMilliseconds < 1
             ? At(DateTimeOffset.UnixEpoch)
             : new((long)time.TotalMilliseconds, isFromNow: true, keeps: false);
 
-    /// <summary>At a time, by the clock of the node that owns the key; in the past it is gone at once.</summary>
+    /// <summary>
+    /// Creates an expiration at an absolute time, measured by the clock of the node that owns the key. With a time in the past,
+    /// the value expires immediately.
+    /// </summary>
     public static Expiry At(DateTimeOffset time) => new(Math.Max(1, time.ToUnixTimeMilliseconds()), false, false);
 
     internal ExpiryRule Rule =>

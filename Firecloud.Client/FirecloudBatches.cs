@@ -3,19 +3,22 @@ using Firecloud.Protocol;
 namespace Firecloud.Client;
 
 /// <summary>
-/// Many keys at a time. They travel together, and that is all that they have in common: each is an operation of its own, with its
-/// own answer. Others may see some of them before the others.
+/// Provides extension methods that read, write or delete multiple keys. The requests are sent together for efficiency, but a
+/// batch is not atomic. Each key is an independent operation with its own result, and other clients may observe some writes of a
+/// batch before the rest.
 /// </summary>
 public static class FirecloudBatches
 {
-    private const int MostAtOnce = 4096; // a quarter of what a client may have under way
+    private const int MostAtOnce = 4096; // A quarter of the client's limit on in-flight requests.
 
-    /// <summary>Reads keys.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="keys">They may repeat.</param>
-    /// <param name="timeout">For each, instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up what has no answer yet.</param>
-    /// <returns>An answer for each key, in their order.</returns>
+    /// <summary>Reads multiple keys. Each key is read independently, so the results are not a snapshot.</summary>
+    /// <param name="client">The client that executes the operations.</param>
+    /// <param name="keys">The keys to read. Duplicate keys are allowed.</param>
+    /// <param name="timeout">
+    /// The timeout for each key, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">A token that cancels the operations that have not completed yet.</param>
+    /// <returns>One result per key, in the order of the input. The value of a result is null if the key does not exist.</returns>
     public static Task<IReadOnlyList<Answer<Entry?>>> GetManyAsync(
         this FirecloudClient client,
         IEnumerable<StoreKey> keys,
@@ -23,13 +26,19 @@ public static class FirecloudBatches
         CancellationToken cancellationToken = default
     ) => RunAsync(client, keys.Select(k => (k, FirecloudClient.Get)), Answers.EntryOf, timeout, cancellationToken);
 
-    /// <summary>Sets keys.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="entries">Keys and values; not copied.</param>
-    /// <param name="expires">When the values expire. Normally never.</param>
-    /// <param name="timeout">For each, instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up what has no answer yet.</param>
-    /// <returns>An answer for each key, in their order.</returns>
+    /// <summary>Sets the values of multiple keys. The writes are not atomic as a group.</summary>
+    /// <param name="client">The client that executes the operations.</param>
+    /// <param name="entries">
+    /// The keys and values to write. The arrays are not copied, so do not modify them until the task completes.
+    /// </param>
+    /// <param name="expires">The expiration of the values. By default, the values never expire.</param>
+    /// <param name="timeout">
+    /// The timeout for each key, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">A token that cancels the operations that have not completed yet.</param>
+    /// <returns>
+    /// One result per key, in the order of the input. A successful result contains the version of the new value.
+    /// </returns>
     public static Task<IReadOnlyList<Answer<EntryVersion>>> PutManyAsync(
         this FirecloudClient client,
         IEnumerable<KeyValuePair<StoreKey, StoreValue>> entries,
@@ -45,12 +54,16 @@ public static class FirecloudBatches
             cancellationToken
         );
 
-    /// <summary>Removes keys, whether they are there or not.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="keys">Which.</param>
-    /// <param name="timeout">For each, instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up what has no answer yet.</param>
-    /// <returns>An answer for each key, in their order.</returns>
+    /// <summary>
+    /// Deletes multiple keys. Deleting a key that does not exist succeeds. The deletes are not atomic as a group.
+    /// </summary>
+    /// <param name="client">The client that executes the operations.</param>
+    /// <param name="keys">The keys to delete.</param>
+    /// <param name="timeout">
+    /// The timeout for each key, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">A token that cancels the operations that have not completed yet.</param>
+    /// <returns>One result per key, in the order of the input.</returns>
     public static Task<IReadOnlyList<Answer<bool>>> DeleteManyAsync(
         this FirecloudClient client,
         IEnumerable<StoreKey> keys,

@@ -7,8 +7,14 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
-/// <summary>A linearizable key-value store. Thread-safe; use one for the life of the application.</summary>
-/// <remarks>Every operation is tried at other nodes by itself until its time is up, and takes effect at most once.</remarks>
+/// <summary>
+/// A client of Firecloud, a linearizable replicated key-value store. The client is thread-safe. Create one instance and reuse it
+/// for the lifetime of the application.
+/// </summary>
+/// <remarks>
+/// The client automatically retries each operation at other nodes until the operation's timeout expires. An operation takes
+/// effect at most once, regardless of retries.
+/// </remarks>
 public sealed class FirecloudClient : IAsyncDisposable, IDisposable
 {
     internal static readonly Operation Get = Operation.Get with { ReturnsExpiry = true };
@@ -32,55 +38,72 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     private FirecloudClient(IStore store, FirecloudClientOptions options) =>
         (_store, _options, Nodes) = (store, options, new NodeCalls(store, options));
 
-    /// <summary>What an application's own ActorSystem needs in its configuration to speak with nodes by itself.</summary>
+    /// <summary>
+    /// Gets the configuration that an application's actor system must include to communicate with Firecloud nodes directly.
+    /// </summary>
     public static Config ActorSystemConfig => AkkaOverUdp.Config;
 
-    /// <summary>It was not closed, and neither was its ActorSystem.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the client is usable, which is false after the client was disposed or its actor system
+    /// terminated.
+    /// </summary>
     internal bool IsOpen => !_closed;
 
-    /// <summary>Questions and orders to single nodes.</summary>
+    /// <summary>Gets the helper that sends status requests and admin commands to individual nodes.</summary>
     internal NodeCalls Nodes { get; }
 
-    /// <summary>The clock that locks, watches, backups and the cache use. Tests replace it.</summary>
+    /// <summary>Gets or sets the clock that locks, watches, backups and the cache use. Tests replace the clock.</summary>
     internal TimeProvider Time { get; set; } = TimeProvider.System;
 
     internal SharedWatches Watches => LazyInitializer.EnsureInitialized(ref field, () => new SharedWatches(Nodes));
 
     /// <summary>
-    /// A client that connects by itself, also when the nodes start later: operations wait for that as long as they have time.
+    /// Creates a client that connects in the background. The nodes do not need to be running yet, because each operation waits
+    /// for the connection until its timeout expires.
     /// </summary>
-    /// <param name="nodes">host:port of one node or more; the others are learnt from it.</param>
-    /// <param name="options">How the client behaves.</param>
-    /// <exception cref="FirecloudException">The secret can't be used.</exception>
-    /// <exception cref="ArgumentException">An address is not host:port.</exception>
+    /// <param name="nodes">
+    /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
+    /// </param>
+    /// <param name="options">The client options, or null to use the defaults.</param>
+    /// <exception cref="FirecloudException">The secret is invalid or cannot be read.</exception>
+    /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
     public static FirecloudClient Create(IReadOnlyList<string> nodes, FirecloudClientOptions? options = null)
     {
         options ??= new FirecloudClientOptions();
         return new FirecloudClient(new ConnectingStore(ClientSystem.Addresses(nodes), options, TimeProvider.System), options);
     }
 
-    /// <summary>Whether a client can be created so.</summary>
-    /// <exception cref="ArgumentException">An address is not host:port, there is none, or a time is out of range.</exception>
+    /// <summary>Validates the node addresses and the operation timeout without creating a client.</summary>
+    /// <exception cref="ArgumentException">
+    /// The list of nodes is empty, an address is not of the form host:port, or the timeout is out of range.
+    /// </exception>
     internal static void Check(IReadOnlyList<string> nodes, TimeSpan operationTimeout)
     {
         _ = ClientSystem.Addresses(nodes);
         _ = FirecloudClientOptions.Checked(operationTimeout, nameof(FirecloudClientOptions.OperationTimeout));
     }
 
-    /// <summary>Connects, and waits until a node has answered.</summary>
-    /// <param name="nodes">host:port of one node or more; the others are learnt from it.</param>
-    /// <exception cref="FirecloudException">No node answered within
-    /// <see cref="FirecloudClientOptions.ConnectTimeout"/>.</exception>
-    /// <exception cref="ArgumentException">An address is not host:port.</exception>
+    /// <summary>Creates a client with the default options and waits until a node has responded.</summary>
+    /// <param name="nodes">
+    /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
+    /// </param>
+    /// <exception cref="FirecloudException">
+    /// No node responded within <see cref="FirecloudClientOptions.ConnectTimeout"/>.
+    /// </exception>
+    /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
     public static Task<FirecloudClient> ConnectAsync(params string[] nodes) => ConnectAsync(nodes, new FirecloudClientOptions());
 
-    /// <summary>Connects, and waits until a node has answered.</summary>
-    /// <param name="nodes">host:port of one node or more; the others are learnt from it.</param>
-    /// <param name="options">How the client behaves.</param>
-    /// <param name="cancellationToken">Stops waiting for the first node.</param>
-    /// <exception cref="FirecloudException">No node answered within <see cref="FirecloudClientOptions.ConnectTimeout"/>, the
-    /// secret can't be used, or a library is missing.</exception>
-    /// <exception cref="ArgumentException">An address is not host:port.</exception>
+    /// <summary>Creates a client and waits until a node has responded.</summary>
+    /// <param name="nodes">
+    /// The addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
+    /// </param>
+    /// <param name="options">The client options, such as timeouts and the secret.</param>
+    /// <param name="cancellationToken">A token that cancels the connection attempt.</param>
+    /// <exception cref="FirecloudException">
+    /// No node responded within <see cref="FirecloudClientOptions.ConnectTimeout"/>, the secret is invalid, or a required native
+    /// library is missing.
+    /// </exception>
+    /// <exception cref="ArgumentException">The list of nodes is empty, or an address is not of the form host:port.</exception>
     public static async Task<FirecloudClient> ConnectAsync(
         IReadOnlyList<string> nodes,
         FirecloudClientOptions options,
@@ -100,19 +123,27 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         }
     }
 
-    /// <summary>A client for an application with an ActorSystem: see the other overload.</summary>
+    /// <summary>
+    /// Creates a client with the default options for an application that has an actor system. If no addresses are given, the
+    /// client uses the node that runs in the actor system. The client is closed when the actor system terminates.
+    /// </summary>
     public static FirecloudClient For(ActorSystem system, params string[] nodes) =>
         For(system, new FirecloudClientOptions(), nodes);
 
     /// <summary>
-    /// A client for an application with an ActorSystem. It uses the node in that system, if there is one and no addresses are
-    /// given. Else it goes to nodes elsewhere: through that system where its configuration includes <see cref="ActorSystemConfig"/>, and by a
-    /// small one of its own where not. The application's is never changed; the client ends with it.
+    /// Creates a client for an application that has an actor system. The actor system's configuration is never changed, and the
+    /// client is closed when the actor system terminates.   If no addresses are given, the client uses the node that runs in the
+    /// actor system. Otherwise, the client connects to remote nodes through the application's actor system if its configuration
+    /// includes <see cref="ActorSystemConfig"/>, or else through a private actor system.
     /// </summary>
-    /// <param name="system">The application's.</param>
-    /// <param name="options">How the client behaves.</param>
-    /// <param name="nodes">host:port of nodes elsewhere.</param>
-    /// <exception cref="ArgumentException">No address where there is no node, or one that is not host:port.</exception>
+    /// <param name="system">The application's actor system.</param>
+    /// <param name="options">The client options, such as timeouts and the secret.</param>
+    /// <param name="nodes">
+    /// The addresses of remote nodes as host:port, or an empty array to use the node that runs in the actor system.
+    /// </param>
+    /// <exception cref="ArgumentException">
+    /// No address was given and the actor system does not run a node, or an address is not of the form host:port.
+    /// </exception>
     public static FirecloudClient For(ActorSystem system, FirecloudClientOptions options, params string[] nodes)
     {
         FirecloudClient client;
@@ -133,19 +164,29 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return client;
     }
 
-    /// <summary>Reads a key.</summary>
-    /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up: the answer is then Refused with <see cref="RefusalReason.Cancelled"/>.</param>
-    /// <returns>The value and its version, null for none.</returns>
+    /// <summary>Reads the value of a key.</summary>
+    /// <param name="key">The key to read, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled read returns Refused with <see cref="RefusalReason.Cancelled"/> instead of
+    /// throwing.
+    /// </param>
+    /// <returns>A result that contains the value and its version, or null if the key does not exist.</returns>
     public ValueTask<Answer<Entry?>> GetAsync(
         StoreKey key,
         TimeSpan? timeout = null,
         CancellationToken cancellationToken = default
     ) => CallAsync(key, Get, Answers.ToEntry, timeout, cancellationToken);
 
-    /// <summary>Reads a key, which counts as use: see <see cref="Expiry.WhenIdleFor"/>. Of others it changes nothing.</summary>
-    /// <remarks>A renewal is a write, so the result can be Unknown. It is always safe to retry.</remarks>
+    /// <summary>
+    /// Reads a key and resets its sliding expiration (see <see cref="Expiry.WhenIdleFor"/>). A key without a sliding expiration
+    /// is only read.
+    /// </summary>
+    /// <remarks>
+    /// Resetting the expiration is a write, so the result can be Unknown. This operation is always safe to retry.
+    /// </remarks>
     /// <inheritdoc cref="GetAsync"/>
     public async ValueTask<Answer<Entry?>> GetAndRenewAsync(
         StoreKey key,
@@ -164,13 +205,19 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
             : read;
     }
 
-    /// <summary>Sets a key.</summary>
-    /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="value">Up to the nodes' limit; not copied, don't change it before the task ends.</param>
-    /// <param name="expires">When the value expires. Normally never.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up: the answer is then Refused, or Unknown if something was sent.</param>
-    /// <returns>The version written.</returns>
+    /// <summary>Sets the value of a key, replacing any existing value.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="value">
+    /// The value, up to the cluster's value size limit. The array is not copied, so do not modify it until the task completes.
+    /// </param>
+    /// <param name="expires">The expiration of the value. By default, the value never expires.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
+    /// </param>
+    /// <returns>A result that contains the version of the new value.</returns>
     public ValueTask<Answer<EntryVersion>> PutAsync(
         StoreKey key,
         StoreValue value,
@@ -179,7 +226,11 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     ) => CallAsync(key, Put(value, expires), Answers.ToVersion, timeout, cancellationToken);
 
-    /// <summary>Sets a key and returns what was there. Costs a look-up where the owner has not seen the key lately.</summary>
+    /// <summary>
+    /// Sets the value of a key and returns the previous value. This operation needs an additional round trip between the nodes if
+    /// the node that owns the key has not accessed the key recently.
+    /// </summary>
+    /// <returns>A result that contains the previous value and the version of the new value.</returns>
     /// <inheritdoc cref="PutAsync"/>
     public ValueTask<Answer<Replaced>> PutReturningOldAsync(
         StoreKey key,
@@ -193,7 +244,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return CallAsync(key, put, Answers.ToReplaced, timeout, cancellationToken);
     }
 
-    /// <summary>Removes a key, whether it is there or not.</summary>
+    /// <summary>Deletes a key. Deleting a key that does not exist succeeds.</summary>
+    /// <returns>A result whose value is always true on success, whether or not the key existed.</returns>
     /// <inheritdoc cref="PutAsync"/>
     public ValueTask<Answer<bool>> DeleteAsync(
         StoreKey key,
@@ -201,7 +253,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     ) => CallAsync(key, Operation.Delete(), Answers.ToDone, timeout, cancellationToken);
 
-    /// <summary>Removes a key and returns what was there.</summary>
+    /// <summary>Deletes a key and returns its previous value.</summary>
+    /// <returns>A result that contains the previous value, which is null if the key did not exist.</returns>
     /// <inheritdoc cref="PutAsync"/>
     public ValueTask<Answer<Replaced>> DeleteReturningOldAsync(
         StoreKey key,
@@ -209,13 +262,17 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     ) => CallAsync(key, Operation.Delete(true), Answers.ToReplaced, timeout, cancellationToken);
 
-    /// <summary>Sets a key if its value is the expected one.</summary>
-    /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="expected">The value expected; null for none.</param>
-    /// <param name="value">The new value; null removes the key.</param>
-    /// <param name="expires">When the new value expires. Normally never.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up: the answer is then Refused, or Unknown if something was sent.</param>
+    /// <summary>Atomically sets or deletes a key if its current value equals the expected value.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="expected">The value that the key must have, or null if the key must not exist.</param>
+    /// <param name="value">The new value, or null to delete the key.</param>
+    /// <param name="expires">The expiration of the new value. By default, the value never expires.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
+    /// </param>
     public ValueTask<Answer<Swap>> CompareAndSetAsync(
         StoreKey key,
         StoreValue? expected,
@@ -232,13 +289,20 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return CallAsync(key, operation, Answers.ToSwap, timeout, cancellationToken);
     }
 
-    /// <summary>Sets a key if its version is the expected one.</summary>
-    /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="expected">A version from an earlier answer; <see cref="EntryVersion.None"/> for an absent key.</param>
-    /// <param name="value">The new value; null removes the key.</param>
-    /// <param name="expires">When the new value expires. Normally never.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up: the answer is then Refused, or Unknown if something was sent.</param>
+    /// <summary>Atomically sets or deletes a key if its current version equals the expected version.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="expected">
+    /// The version that the key must have, taken from an earlier result, or <see cref="EntryVersion.None"/> if the key must not
+    /// exist.
+    /// </param>
+    /// <param name="value">The new value, or null to delete the key.</param>
+    /// <param name="expires">The expiration of the new value. By default, the value never expires.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
+    /// </param>
     public ValueTask<Answer<Swap>> CompareAndSetAsync(
         StoreKey key,
         EntryVersion expected,
@@ -259,14 +323,21 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
     }
 
     /// <summary>
-    /// Changes a key by a function of what is there. When others change it meanwhile the function is called again, with what they
-    /// left; it should do nothing else. The expiry stays as it is.
+    /// Atomically updates a key by applying a function to its current entry. If another client modifies the key concurrently, the
+    /// function is called again with the new entry, so the function should have no side effects. The key keeps its expiration.
     /// </summary>
-    /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="change">Receives the current entry or null, and returns the new value or null to delete the key.</param>
-    /// <param name="timeout">For all of it, instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up: the answer is then Refused, or Unknown if something was sent.</param>
-    /// <returns>What the function left; null for nothing.</returns>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="change">
+    /// A function that receives the current entry (null if the key does not exist) and returns the new value, or null to delete
+    /// the key.
+    /// </param>
+    /// <param name="timeout">
+    /// The total timeout including all retries, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
+    /// </param>
+    /// <returns>A result that contains the entry after the update, or null if the key does not exist after the update.</returns>
     public async ValueTask<Answer<Entry?>> UpdateAsync(
         StoreKey key,
         Func<Entry?, StoreValue?> change,
@@ -286,7 +357,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
             {
                 return new Refused<Entry?>(
                     RefusalReason.TimedOut,
-                    $"Others changed the key each time for {time.TotalMilliseconds:0} ms. Nothing was written; try again later.",
+                    $"The update timed out after {time.TotalMilliseconds:0} ms, because other clients kept modifying the key. Nothing was written. Try again later.",
                     0,
                     0
                 );
@@ -312,12 +383,16 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return seen;
     }
 
-    /// <summary>Changes when the value of a key expires.</summary>
-    /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="expires">When.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up: the answer is then Refused, or Unknown if something was sent.</param>
-    /// <returns>False where there is no value.</returns>
+    /// <summary>Changes the expiration of a key without changing its value.</summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="expires">The new expiration. Use <see cref="Expiry.Never"/> to remove the expiration.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
+    /// </param>
+    /// <returns>A result whose value is true if the expiration was set, or false if the key does not exist.</returns>
     public ValueTask<Answer<bool>> ExpireAsync(
         StoreKey key,
         Expiry expires,
@@ -329,12 +404,21 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return CallAsync(key, touch, Answers.ToApplied, timeout, cancellationToken);
     }
 
-    /// <summary>Adds to a whole number of 64 bits kept as decimal text; an absent key counts as 0.</summary>
-    /// <param name="key">1 byte to the nodes' limit, as UTF-8.</param>
-    /// <param name="delta">What to add.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up: the answer is then Refused, or Unknown if something was sent.</param>
-    /// <returns>The sum; Refused when the value is not such a number or the sum would not be one.</returns>
+    /// <summary>
+    /// Atomically adds to a 64-bit integer that is stored as decimal text. A key that does not exist is treated as 0.
+    /// </summary>
+    /// <param name="key">The key, from 1 byte up to the cluster's key size limit. Strings are encoded as UTF-8.</param>
+    /// <param name="delta">The amount to add. Use a negative amount to decrement.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
+    /// </param>
+    /// <returns>
+    /// A result that contains the new value. The result is Refused if the stored value is not a 64-bit integer or the sum would
+    /// overflow.
+    /// </returns>
     public ValueTask<Answer<long>> IncrementAsync(
         StoreKey key,
         long delta = 1,
@@ -342,20 +426,20 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken = default
     ) => CallAsync(key, Operation.Increment(delta), Answers.ToSum, timeout, cancellationToken);
 
-    /// <summary>A node's own view of itself and the others.</summary>
-    /// <param name="node">host:port.</param>
-    /// <param name="timeout">How long to wait.</param>
-    /// <exception cref="FirecloudException">The node did not answer.</exception>
+    /// <summary>Requests the status of one node, which includes that node's view of the other members.</summary>
+    /// <param name="node">The address of the node, as host:port.</param>
+    /// <param name="timeout">The maximum time to wait for the node's response.</param>
+    /// <exception cref="FirecloudException">The node did not respond in time.</exception>
     public Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) => Nodes.StatusAsync(node, timeout);
 
-    /// <summary>Whatever is written from now on gets versions above this one.</summary>
+    /// <summary>Ensures that all later writes of this client get versions higher than the given version.</summary>
     internal async Task RaiseFloorsAsync(EntryVersion floor, CancellationToken cancellationToken)
     {
         await _store.ConnectedAsync(_options.ConnectTimeout, cancellationToken).ConfigureAwait(false);
         _store.RaiseFloors(floor);
     }
 
-    /// <summary>Closes the client. Operations under way are answered: refused, or unknown if something was sent.</summary>
+    /// <summary>Closes the client. Pending operations complete as Refused, or as Unknown if a write was already sent.</summary>
     public async ValueTask DisposeAsync()
     {
         _closed = true;
@@ -370,10 +454,13 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         }
     }
 
-    /// <summary>Begins to close the client, for who can't wait until it is: see <see cref="DisposeAsync"/>.</summary>
+    /// <summary>
+    /// Starts closing the client and returns without waiting. Prefer <see cref="DisposeAsync"/>, which waits until the client is
+    /// closed.
+    /// </summary>
     public void Dispose() => _ = DisposeAsync().AsTask();
 
-    /// <summary>Runs an operation.</summary>
+    /// <summary>Executes an operation and returns the gateway's unconverted result.</summary>
     internal Task<OperationResult> RunAsync(
         StoreKey key,
         Operation operation,
@@ -381,7 +468,9 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         CancellationToken cancellationToken
     ) => CallAsync(key, operation, Answers.AsItIs, timeout, cancellationToken).AsTask();
 
-    /// <summary>Runs several operations at a time, which travel together. Each has its own answer, in their order.</summary>
+    /// <summary>
+    /// Submits several independent operations as one batch, and returns their results in the order of the input.
+    /// </summary>
     internal async Task<OperationResult[]> RunAsync(
         IReadOnlyList<(StoreKey Key, Operation Operation)> operations,
         TimeSpan? timeout,
@@ -404,7 +493,8 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return results;
     }
 
-    // The way of every single operation: without a token nothing waits here, and nothing is kept for that.
+    // All single-key operations use this method. The method is deliberately not async, so that no state machine is allocated for
+    // a call without a cancellation token.
     private ValueTask<T> CallAsync<T>(
         StoreKey key,
         Operation operation,
@@ -432,7 +522,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         return await call.Task.ConfigureAwait(false);
     }
 
-    // Known before it is looked whether the client is closed: then one of the two refuses it.
+    // Registers the call before the caller checks _closed, so that either the calling thread or DisposeAsync completes the call.
     private ClientCall<T> NewCall<T>(StoreKey key, Operation operation, Func<OperationResult, T> convert, int timeoutMs)
     {
         var call = new ClientCall<T>(new Key(key.Bytes), operation, timeoutMs, convert, _underWay);
@@ -450,7 +540,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
         OperationResult.Refused(RefusalReason.NotReady, "The client or its ActorSystem was closed. Nothing was written.");
 
     private static OperationResult NoKey { get; } =
-        OperationResult.Refused(RefusalReason.BadRequest, "The key is empty; a key has at least one byte.");
+        OperationResult.Refused(RefusalReason.BadRequest, "The key is empty. A key must have at least one byte.");
 
     private int TimeoutMs(TimeSpan? timeout) =>
         (int)
@@ -477,7 +567,7 @@ public sealed class FirecloudClient : IAsyncDisposable, IDisposable
             }
         );
 
-    // Its ActorSystem is gone, or that of the application.
+    // Closes the client after the application's actor system has terminated.
     private async Task EndAsync()
     {
         AbortPendingCalls();

@@ -3,11 +3,12 @@ using Firecloud.Transport;
 
 namespace Firecloud.Client;
 
-/// <summary>How a client behaves. Immutable.</summary>
+/// <summary>The immutable options of a <see cref="FirecloudClient"/>.</summary>
 public sealed record FirecloudClientOptions
 {
     /// <summary>
-    /// A client is its own gateway, with the bounds that a node's gateway has by default (reference.conf, firecloud.gateway).
+    /// Gets the limits of the client's built-in gateway. The values match the defaults of a node's gateway (firecloud.gateway in
+    /// reference.conf).
     /// </summary>
     internal static GatewayLimits GatewayLimits { get; } =
         new(MaxPending: 16384, AttemptMs: 1500, BackoffMs: 20, QuorumGraceMs: 300)
@@ -16,16 +17,16 @@ public sealed record FirecloudClientOptions
             Memory = AvailableMemory.Share(128 << 20, part: 8),
         };
 
-    /// <summary>Time for one operation whose call names none. Default 5 s.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">Below 10 ms or above 10 minutes.</exception>
+    /// <summary>Gets the timeout of operations that do not specify their own timeout. The default is 5 seconds.</summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is less than 10 ms or greater than 10 minutes.</exception>
     public TimeSpan OperationTimeout
     {
         get;
         init => field = Checked(value, nameof(OperationTimeout));
     } = TimeSpan.FromSeconds(5);
 
-    /// <summary>Time for the first node to answer. Default 5 s.</summary>
-    /// <exception cref="ArgumentOutOfRangeException">Below 10 ms or above 10 minutes.</exception>
+    /// <summary>Gets the maximum time to wait for the first node to respond when connecting. The default is 5 seconds.</summary>
+    /// <exception cref="ArgumentOutOfRangeException">The value is less than 10 ms or greater than 10 minutes.</exception>
     public TimeSpan ConnectTimeout
     {
         get;
@@ -33,49 +34,57 @@ public sealed record FirecloudClientOptions
     } = TimeSpan.FromSeconds(5);
 
     /// <summary>
-    /// While this long has not passed since an operation was last done, operations wait for the return of a quorum; then they are
-    /// refused at once. Default 1 s. 0 is allowed.
+    /// Gets the grace period, measured from the last successful operation, during which operations wait for a lost quorum to
+    /// return. After this period, operations are refused immediately while no quorum is available. The default is 1 second, and
+    /// zero disables waiting.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">Below 0 or above 10 minutes.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The value is neither zero nor between 10 ms and 10 minutes.</exception>
     public TimeSpan QuorumGrace
     {
         get;
         init => field = value == TimeSpan.Zero ? value : Checked(value, nameof(QuorumGrace));
     } = TimeSpan.FromSeconds(1);
 
-    /// <summary>Name of the nodes' ActorSystem. Default firecloud.</summary>
+    /// <summary>Gets the name of the actor system that the nodes use. The default is "firecloud".</summary>
     public string NodeSystemName { get; init; } = "firecloud";
 
-    /// <summary>The secret to prove to the nodes: the clients' one, or the members' for operators' orders. The text itself, or
-    /// "file:PATH". Default none: then the nodes must have none either. Only for clients with an ActorSystem of their own; an
-    /// application's has it in its configuration, akka.remote.firecloud-udp.secrets.</summary>
+    /// <summary>
+    /// Gets the shared secret with which the client authenticates, either as literal text or as "file:PATH". Use the client
+    /// secret for data operations and the members' secret for admin commands. The default is null, which works only if the nodes
+    /// have no secret.   This option applies to a client that creates its own actor system. An application's actor system uses
+    /// the setting akka.remote.firecloud-udp.secrets instead.
+    /// </summary>
     public string? Secret { get; init; }
 
-    /// <summary>Go to nodes on other machines without a secret. Default false.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the client may connect to nodes on other machines without a secret. The default is false.
+    /// </summary>
     public bool AllowInsecure { get; init; }
 
     /// <summary>
-    /// Whether messages bypass Akka.Remote's mailboxes. The default is true. This option applies to a client that creates its own
-    /// ActorSystem. An application's ActorSystem uses the setting akka.remote.firecloud-udp.fast-path instead.
+    /// Gets a value indicating whether messages bypass Akka.Remote's mailboxes. The default is true. This option applies to a
+    /// client that creates its own actor system. An application's actor system uses the setting
+    /// akka.remote.firecloud-udp.fast-path instead.
     /// </summary>
     public bool FastPath { get; init; } = true;
 
     /// <summary>
-    /// Gets what goes wrong within the client, with its cause where there is one; normally the error stream does. Must not
-    /// block or throw. Operations that fail say so by their answers.
+    /// Gets a callback that receives the client's internal errors, each with its exception if there is one. If the callback is
+    /// null, errors are written to standard error. The callback must not block or throw. Failed operations are reported through
+    /// their results instead.
     /// </summary>
     public Action<string, Exception?>? Log { get; init; }
 
-    /// <summary>Everything but the secret.</summary>
+    /// <summary>Returns a description of the main options. The secret is never included.</summary>
     public override string ToString() =>
         $"OperationTimeout = {OperationTimeout}, ConnectTimeout = {ConnectTimeout}, NodeSystemName = {NodeSystemName}, "
         + $"Secret = {(Secret is null ? "none" : "set")}, AllowInsecure = {AllowInsecure}";
 
-    /// <summary>The shortest time for an operation.</summary>
+    /// <summary>Gets the minimum allowed timeout.</summary>
     internal static TimeSpan Shortest { get; } = TimeSpan.FromMilliseconds(10);
 
     internal static TimeSpan Checked(TimeSpan value, string name) =>
         value >= Shortest && value <= TimeSpan.FromMinutes(10)
             ? value
-            : throw new ArgumentOutOfRangeException(name, value, "10 ms to 10 minutes are allowed, for example 5 s.");
+            : throw new ArgumentOutOfRangeException(name, value, "The value must be between 10 ms and 10 minutes, for example 5 s.");
 }

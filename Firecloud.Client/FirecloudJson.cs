@@ -4,24 +4,31 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>A value read as JSON, and its version.</summary>
-/// <typeparam name="T">What the JSON stands for.</typeparam>
-/// <param name="Value">The value.</param>
-/// <param name="Version">As of <see cref="Entry"/>.</param>
+/// <summary>A value that was deserialized from JSON, together with its version.</summary>
+/// <typeparam name="T">The type to which the JSON was deserialized.</typeparam>
+/// <param name="Value">The deserialized value.</param>
+/// <param name="Version">The version of the value, which increases with every write to the key.</param>
 public sealed record JsonEntry<T>(T Value, EntryVersion Version);
 
-/// <summary>Values as JSON, by the types that a JsonSerializerContext describes: no reflection, so trimming is safe.</summary>
+/// <summary>
+/// Provides extension methods that store values as JSON. The methods use type metadata from a <c>JsonSerializerContext</c>
+/// instead of reflection, so they are compatible with trimming.
+/// </summary>
 public static class FirecloudJson
 {
-    /// <summary>Reads a key.</summary>
-    /// <typeparam name="T">What the JSON stands for.</typeparam>
-    /// <param name="client">The client.</param>
-    /// <param name="key">The key.</param>
-    /// <param name="type">For example <c>MyContext.Default.Order</c>.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up.</param>
-    /// <returns>Null for none.</returns>
-    /// <exception cref="JsonException">The value is no such JSON.</exception>
+    /// <summary>Reads a key and deserializes its value from JSON.</summary>
+    /// <typeparam name="T">The type to which the JSON is deserialized.</typeparam>
+    /// <param name="client">The client that executes the operation.</param>
+    /// <param name="key">The key to read.</param>
+    /// <param name="type">The JSON metadata of the type, for example <c>MyContext.Default.Order</c>.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled read returns Refused instead of throwing.
+    /// </param>
+    /// <returns>A result that contains the deserialized value and its version, or null if the key does not exist.</returns>
+    /// <exception cref="JsonException">The stored value is not valid JSON for the requested type.</exception>
     public static async ValueTask<Answer<JsonEntry<T>?>> GetJsonAsync<T>(
         this FirecloudClient client,
         StoreKey key,
@@ -36,16 +43,20 @@ public static class FirecloudJson
         );
     }
 
-    /// <summary>Sets a key.</summary>
-    /// <typeparam name="T">What the JSON stands for.</typeparam>
-    /// <param name="client">The client.</param>
-    /// <param name="key">The key.</param>
-    /// <param name="value">The value.</param>
-    /// <param name="type">For example <c>MyContext.Default.Order</c>.</param>
-    /// <param name="expires">When the value expires. Normally never.</param>
-    /// <param name="timeout">Instead of <see cref="FirecloudClientOptions.OperationTimeout"/>.</param>
-    /// <param name="cancellationToken">Gives up.</param>
-    /// <returns>The version written.</returns>
+    /// <summary>Serializes a value to JSON and stores it under a key.</summary>
+    /// <typeparam name="T">The type of the value to serialize.</typeparam>
+    /// <param name="client">The client that executes the operation.</param>
+    /// <param name="key">The key to write.</param>
+    /// <param name="value">The value to serialize and store.</param>
+    /// <param name="type">The JSON metadata of the type, for example <c>MyContext.Default.Order</c>.</param>
+    /// <param name="expires">The expiration of the value. By default, the value never expires.</param>
+    /// <param name="timeout">
+    /// The timeout of this operation, or null to use <see cref="FirecloudClientOptions.OperationTimeout"/>.
+    /// </param>
+    /// <param name="cancellationToken">
+    /// A token that cancels the operation. A cancelled operation returns Refused, or Unknown if the write was already sent.
+    /// </param>
+    /// <returns>A result that contains the version of the new value.</returns>
     public static ValueTask<Answer<EntryVersion>> PutJsonAsync<T>(
         this FirecloudClient client,
         StoreKey key,

@@ -1,21 +1,25 @@
-// FirecloudLock.cs - a lock that ends by itself: a key whose value names its holder, and which is a lease (protocol.md, section
-// 11).
+// A lock is a key with a lease, and its value identifies the holder (see "Expiration" in docs/protocol.md). The lock expires
+// automatically unless the holder renews it.
 //
-// LOST     the holder counts from before it sent the request that the owner decided, by a clock that nobody sets, and gives up a
-//          tenth of the time early. The owner counts from when it decided. So the holder knows first.
-// WATCH    a process that stands still (a paused machine, a long garbage collection) learns nothing while it does. What must
-//          not be done by two therefore checks the token: of two holders the later one's is higher.
+// The holder measures the lease on a monotonic clock, starting before it sent the request, and treats the lock as lost after 90%
+// of the lease. The shard owner starts measuring later, when it processes the request. The holder therefore detects the loss
+// before another process can acquire the lock.
+//
+// A paused process, for example in a suspended virtual machine or a long garbage collection, cannot detect the loss until it
+// resumes. A resource that requires strict mutual exclusion must therefore check the fencing token, which is higher for each
+// later holder.
 using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>How a lock is taken and held.</summary>
+/// <summary>The options for acquiring and holding a <see cref="FirecloudLock"/>.</summary>
 public sealed record LockOptions
 {
     /// <summary>
-    /// How long the lock lasts after its holder was heard of last: when it dies, others wait so long. Default 15 s.
+    /// Gets how long the lock remains valid after its last renewal. If the holder crashes, other processes wait up to this long
+    /// to acquire the lock. The default is 15 seconds.
     /// </summary>
-    /// <exception cref="ArgumentOutOfRangeException">Below 1 s or above an hour.</exception>
+    /// <exception cref="ArgumentOutOfRangeException">The value is less than 1 second or greater than 1 hour.</exception>
     public TimeSpan Lease
     {
         get;
@@ -23,24 +27,29 @@ public sealed record LockOptions
             field =
                 value >= TimeSpan.FromSeconds(1) && value <= TimeSpan.FromHours(1)
                     ? value
-                    : throw new ArgumentOutOfRangeException(nameof(Lease), value, "1 s to 1 hour are allowed, for example 15 s.");
+                    : throw new ArgumentOutOfRangeException(nameof(Lease), value, "The lease must be between 1 s and 1 hour, for example 15 s.");
     } = TimeSpan.FromSeconds(15);
 
-    /// <summary>How long to wait while somebody else has it; 0 tries once. Default: until cancelled.</summary>
+    /// <summary>
+    /// Gets the maximum time to wait while another holder has the lock. Zero makes a single attempt. By default, the call waits
+    /// until it is cancelled.
+    /// </summary>
     public TimeSpan Wait { get; init; } = Timeout.InfiniteTimeSpan;
 
     /// <summary>
-    /// Whether the lock's key is watched, so that <see cref="FirecloudLock.Lost"/> fires at once when somebody deletes or
-    /// replaces it; else the next renewal finds that out. It begins after a quarter of a second, for up to 32 locks of one
-    /// client. Default on.
+    /// Gets a value indicating whether the client watches the lock's key, so that <see cref="FirecloudLock.Lost"/> is cancelled
+    /// immediately if the key is deleted or overwritten. Without a watch, the next renewal detects the loss. The watch starts 250
+    /// ms after the lock is acquired, and a client watches at most 32 locks at a time. The default is true.
     /// </summary>
     public bool Watch { get; init; } = true;
 }
 
-/// <summary>A lock that this process has. Dispose it to give it back.</summary>
+/// <summary>
+/// A distributed lock that this process has acquired. The lock is renewed automatically. Dispose the lock to release it.
+/// </summary>
 public sealed class FirecloudLock : IAsyncDisposable
 {
-    // Most locks are given back sooner, and cost no watch.
+    // The watch starts after a delay, because most locks are released sooner and then need no watch.
     private static readonly TimeSpan WatchAfter = TimeSpan.FromMilliseconds(250);
 
     private readonly FirecloudClient _client;
@@ -50,13 +59,13 @@ public sealed class FirecloudLock : IAsyncDisposable
     private readonly CancellationTokenSource _given = new();
     private readonly ITimer _end;
     private readonly Task _renewing;
-    private long _until; // by the timestamps of _time
+    private long _until; // The timestamp of _time until which the lock is considered held.
 
-    /// <param name="client">The client.</param>
-    /// <param name="key">What was taken.</param>
-    /// <param name="version">Of the write that took it.</param>
-    /// <param name="sentAt">Before that was sent, by the timestamps of <c>time</c>.</param>
-    /// <param name="time">A clock that nobody sets.</param>
+    /// <param name="client">The client that renews and releases the lock.</param>
+    /// <param name="key">The key and holder name of the acquired lock.</param>
+    /// <param name="version">The version of the write that acquired the lock, which becomes the fencing token.</param>
+    /// <param name="sentAt">The timestamp of <c>time</c> taken just before the acquiring write was sent.</param>
+    /// <param name="time">The provider of the monotonic clock that measures the lease.</param>
     internal FirecloudLock(FirecloudClient client, LockKey key, EntryVersion version, long sentAt, TimeProvider time)
     {
         (_client, _key, _time, Token, Lost) = (client, key, time, version.ToToken(), _lost.Token);
@@ -68,21 +77,25 @@ public sealed class FirecloudLock : IAsyncDisposable
     }
 
     /// <summary>
-    /// Fires when the lock is lost, before anybody else can have it. Giving it back is not losing it.
+    /// Gets a token that is cancelled when the lock is lost, before any other process can acquire the expired lock. Releasing the
+    /// lock does not cancel the token.
     /// </summary>
     public CancellationToken Lost { get; }
 
-    /// <summary>False when it is lost or given back, by the clock at this moment.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the lock is still held, according to the local monotonic clock. The value is false after
+    /// the lock was lost or released.
+    /// </summary>
     public bool IsHeld =>
         !_lost.IsCancellationRequested && !_given.IsCancellationRequested && _time.GetTimestamp() < Volatile.Read(ref _until);
 
     /// <summary>
-    /// A text that is higher, compared by its characters, than that of everybody who had the lock before: give it to what the
-    /// lock protects, and let that refuse lower ones.
+    /// Gets the fencing token. In ordinal string order, the token is greater than the token of every earlier holder. Pass the
+    /// token to the protected resource, which should reject lower tokens.
     /// </summary>
     public string Token { get; }
 
-    /// <summary>Gives the lock back. If no node can be reached it ends by itself.</summary>
+    /// <summary>Releases the lock. If no node is reachable, the lock expires when its lease ends.</summary>
     public async ValueTask DisposeAsync()
     {
         if (_given.IsCancellationRequested)
@@ -104,7 +117,8 @@ public sealed class FirecloudLock : IAsyncDisposable
         WaitForEnd();
     }
 
-    // A timer may come early, as it counts whole milliseconds by a coarser clock; or the lock was renewed meanwhile.
+    // Reports the lock as lost if its deadline has passed, and otherwise restarts the timer. The timer can fire before the
+    // deadline, because it uses a coarser clock or because the lock was renewed in the meantime.
     private void WaitForEnd()
     {
         var left = _time.GetElapsedTime(_time.GetTimestamp(), Volatile.Read(ref _until));
@@ -114,7 +128,8 @@ public sealed class FirecloudLock : IAsyncDisposable
             _end.Change(left + TimeSpan.FromMilliseconds(1), Timeout.InfiniteTimeSpan);
     }
 
-    // Not here: callbacks may wait for this very timer, by giving the lock back.
+    // Cancels the Lost token asynchronously. Running the callbacks inline could deadlock, because a callback that releases the
+    // lock waits for the timer that calls this method.
     private void Lose()
     {
         if (!_given.IsCancellationRequested)
@@ -129,12 +144,13 @@ public sealed class FirecloudLock : IAsyncDisposable
         await place.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (!place.IsCompletedSuccessfully)
             return;
-        // However else it ends: renewals and the clock guard the lock without it.
+        // Errors of the watch are ignored, because the renewals and the expiration timer detect a lost lock without the watch.
         var removed = _key.UntilRemovedAsync(_client, ended.Token);
         await removed.ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         if (removed.IsCompletedSuccessfully)
             Lose();
-        await Task.Delay(WatchChannels.OneKeyKeptMs).ConfigureAwait(false); // so long the node has it in mind
+        // Keep the slot for as long as the node retains the idle watch.
+        await Task.Delay(WatchChannels.OneKeyKeptMs).ConfigureAwait(false);
         _client.Watches.LockPlaces.Release();
     }
 
@@ -160,7 +176,8 @@ public sealed class FirecloudLock : IAsyncDisposable
             }
             else if (renewed.Kind == ResultKind.Done)
             {
-                Volatile.Write(ref _until, 0); // somebody has removed it
+                // The renewal failed its condition, so the lock key was deleted or overwritten.
+                Volatile.Write(ref _until, 0);
                 Lose();
                 return;
             }

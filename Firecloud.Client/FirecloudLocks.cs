@@ -3,19 +3,24 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>Locks: at most one process has each.</summary>
+/// <summary>Provides extension methods that acquire distributed locks. Each lock has at most one holder at a time.</summary>
 public static class FirecloudLocks
 {
     private const int MostPauseMs = 250;
 
-    /// <summary>Waits until this process has a lock.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="name">The lock's key. Use it for nothing else.</param>
-    /// <param name="options">How long it lasts, and how long to wait.</param>
-    /// <param name="cancellationToken">Stops waiting.</param>
-    /// <returns>The lock: <c>await using var report = await client.LockAsync("report");</c></returns>
-    /// <exception cref="FirecloudException">Somebody else had it all the while, or the nodes did not answer.</exception>
-    /// <exception cref="OperationCanceledException">It was cancelled.</exception>
+    /// <summary>Acquires a distributed lock, and waits while another holder has the lock.</summary>
+    /// <param name="client">The client that acquires and renews the lock.</param>
+    /// <param name="name">The key that stores the lock. Do not use this key for other data.</param>
+    /// <param name="options">The lease duration and the maximum wait time, or null to use the defaults.</param>
+    /// <param name="cancellationToken">A token that cancels waiting for the lock.</param>
+    /// <returns>
+    /// The acquired lock, which is released when it is disposed: <c>await using var report = await
+    /// client.LockAsync("report");</c>
+    /// </returns>
+    /// <exception cref="FirecloudException">
+    /// Another holder had the lock for the entire wait time, or the cluster was unavailable.
+    /// </exception>
+    /// <exception cref="OperationCanceledException">The wait was cancelled before the lock was acquired.</exception>
     public static async Task<FirecloudLock> LockAsync(
         this FirecloudClient client,
         StoreKey name,
@@ -26,11 +31,13 @@ public static class FirecloudLocks
         options ??= new LockOptions();
         var answer = await client.LockUnlessCancelledAsync(name, options, cancellationToken).ConfigureAwait(false);
         return answer.Result
-            ?? throw new FirecloudException($"Somebody else has the lock, and did for {options.Wait.TotalSeconds:0.###} s.");
+            ?? throw new FirecloudException($"The lock was not acquired within {options.Wait.TotalSeconds:0.###} s, because another holder has it.");
     }
 
-    /// <summary>As <see cref="TryLockAsync"/>, but cancelling is an exception.</summary>
-    /// <exception cref="OperationCanceledException">It was cancelled.</exception>
+    /// <summary>
+    /// Tries to acquire a lock like <see cref="TryLockAsync"/>, but throws on cancellation instead of returning a result.
+    /// </summary>
+    /// <exception cref="OperationCanceledException">The wait was cancelled before the lock was acquired.</exception>
     internal static async Task<Answer<FirecloudLock?>> LockUnlessCancelledAsync(
         this FirecloudClient client,
         StoreKey name,
@@ -39,20 +46,27 @@ public static class FirecloudLocks
     )
     {
         var answer = await client.TryLockAsync(name, options, cancellationToken).ConfigureAwait(false);
-        // One that was had is returned, cancelled or not: else it would be held for nobody.
+        // Return an acquired lock even after cancellation, because otherwise the lock would keep being renewed and no caller
+        // could release it.
         if (answer is not Done<FirecloudLock?>({ }))
             cancellationToken.ThrowIfCancellationRequested();
         return answer;
     }
 
-    /// <summary>Tries to have a lock.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="name">The lock's key. Use it for nothing else.</param>
-    /// <param name="options">How long it lasts, and how long to wait.</param>
-    /// <param name="cancellationToken">Stops waiting. The result is Unknown if an attempt may have taken the lock.</param>
+    /// <summary>
+    /// Tries to acquire a distributed lock, and reports failure through the result instead of throwing. The call waits for up to
+    /// <see cref="LockOptions.Wait"/>, which is unlimited by default.
+    /// </summary>
+    /// <param name="client">The client that acquires and renews the lock.</param>
+    /// <param name="name">The key that stores the lock. Do not use this key for other data.</param>
+    /// <param name="options">The lease duration and the maximum wait time, or null to use the defaults.</param>
+    /// <param name="cancellationToken">
+    /// A token that cancels waiting for the lock. The result is then Unknown if an attempt may have acquired the lock.
+    /// </param>
     /// <returns>
-    /// The lock, with at least half of its lease left, or null if it has another holder. If the result is Unknown, the caller
-    /// does not hold the lock, but other callers may have to wait until the client has released it or the lease has ended.
+    /// A result that contains the lock, with at least half of its lease left, or null if the lock has another holder. If the
+    /// result is Unknown, the caller does not hold the lock, but other callers may have to wait until the client has released the
+    /// lock or the lease has ended.
     /// </returns>
     public static async Task<Answer<FirecloudLock?>> TryLockAsync(
         this FirecloudClient client,
@@ -79,7 +93,8 @@ public static class FirecloudLocks
         }
     }
 
-    // Somebody else has it, or nobody can tell now: both may be over in a moment.
+    // Returns true if a later attempt may succeed, because the lock has another holder, the outcome is unknown, or the refusal is
+    // transient.
     private static bool MayPass(Answer<FirecloudLock?> result) =>
         result is not Refused<FirecloudLock?> refused
         || refused.Reason

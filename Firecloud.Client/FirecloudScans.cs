@@ -5,8 +5,8 @@ using Firecloud.Protocol;
 namespace Firecloud.Client;
 
 /// <summary>
-/// Which keys there are. A key that is there from the beginning to the end is found, exactly once; one that is not there at any
-/// moment meanwhile is not. The keys are not of one moment, and come in no order.
+/// Provides extension methods that list keys. A key that exists for the entire scan is returned exactly once, and a key that does
+/// not exist at any time during the scan is never returned. The results are unordered and are not a point-in-time snapshot.
 /// </summary>
 public static class FirecloudScans
 {
@@ -14,11 +14,14 @@ public static class FirecloudScans
     private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(5);
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
 
-    /// <summary>All keys that begin with a prefix. Every key of the cluster is looked at.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="prefix">"" for all.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="FirecloudException">For 30 s no node could tell.</exception>
+    /// <summary>
+    /// Lists the keys that start with a prefix, in no particular order. The scan examines every key in the cluster, regardless of
+    /// the prefix.
+    /// </summary>
+    /// <param name="client">The client that executes the scan.</param>
+    /// <param name="prefix">The key prefix, or an empty string to list all keys.</param>
+    /// <param name="cancellationToken">A token that cancels the scan.</param>
+    /// <exception cref="FirecloudException">No node could serve the scan for 30 seconds.</exception>
     public static async IAsyncEnumerable<StoreKey> KeysAsync(
         this FirecloudClient client,
         string prefix = "",
@@ -36,11 +39,14 @@ public static class FirecloudScans
         } while (cursor != 0);
     }
 
-    /// <summary>All keys that begin with a prefix, each with its value as a get returns it.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="prefix">"" for all.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="FirecloudException">A key could not be read, or for 30 s no node could tell which there are.</exception>
+    /// <summary>
+    /// Lists the keys that start with a prefix together with their values, in no particular order. Each value is read with a
+    /// separate linearizable get.
+    /// </summary>
+    /// <param name="client">The client that executes the scan.</param>
+    /// <param name="prefix">The key prefix, or an empty string to list all keys.</param>
+    /// <param name="cancellationToken">A token that cancels the scan.</param>
+    /// <exception cref="FirecloudException">A key could not be read, or no node could serve the scan for 30 seconds.</exception>
     public static async IAsyncEnumerable<KeyValuePair<StoreKey, Entry>> EntriesAsync(
         this FirecloudClient client,
         string prefix = "",

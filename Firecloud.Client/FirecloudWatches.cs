@@ -6,47 +6,54 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client;
 
-/// <summary>What a watch tells.</summary>
+/// <summary>The kind of a <see cref="WatchEvent"/>.</summary>
 public enum WatchEventKind
 {
-    /// <summary>A key has a value: this one, or it had it a moment ago.</summary>
+    /// <summary>
+    /// A key has a value, which the event contains. The key may have changed again since the event was produced.
+    /// </summary>
     Set = 1,
 
-    /// <summary>A key has no value any more.</summary>
+    /// <summary>A key was deleted or has expired.</summary>
     Deleted = 2,
 
-    /// <summary>Everything up to here is told; what follows are changes.</summary>
+    /// <summary>The watch has delivered the existing state. All following events are changes.</summary>
     Current = 3,
 
     /// <summary>
-    /// Changes may have been missed. All keys that are there follow, up to the next <see cref="Current"/>: forget any other.
+    /// Changes may have been missed. Unless <see cref="WatchOptions.OnlyChanges"/> is set, the watch lists all existing keys
+    /// again, followed by <see cref="Current"/>. Discard any cached key that is not listed.
     /// </summary>
     Gap = 4,
 }
 
-/// <summary>Something that a watch tells.</summary>
-/// <param name="Kind">What.</param>
-/// <param name="Key">The key; of Current and Gap none.</param>
-/// <param name="Entry">Set: its value.</param>
+/// <summary>An event that a watch delivers.</summary>
+/// <param name="Kind">The kind of the event.</param>
+/// <param name="Key">The affected key. The key is empty for CaughtUp and Gap events.</param>
+/// <param name="Entry">The value and version of the key for a Set event; otherwise null.</param>
 public readonly record struct WatchEvent(WatchEventKind Kind, StoreKey Key, Entry? Entry)
 {
     /// <summary>
-    /// Where another watch of the same prefix can go on later, also after a restart: <see cref="WatchOptions.ResumeAfter"/>. Null where
-    /// only the next event says so.
+    /// Gets a token with which a new watch of the same prefix can resume after this event, even after a process restart. Pass the
+    /// token as <see cref="WatchOptions.ResumeAfter"/>. The token is null if the watch cannot resume from this event; keep the
+    /// previous token in that case.
     /// </summary>
     public string? Token { get; init; }
 }
 
-/// <summary>How a watch begins.</summary>
+/// <summary>The options that control how a watch starts.</summary>
 public sealed record WatchOptions
 {
     /// <summary>
-    /// Tell no keys that were there before, neither at the beginning nor after a <see cref="WatchEventKind.Gap"/>: for who only forgets
-    /// what he knew.
+    /// Gets a value indicating whether the watch skips the listing of existing keys, both at the start and after a
+    /// <see cref="WatchEventKind.Gap"/>. Use this option for cache invalidation.
     /// </summary>
     public bool OnlyChanges { get; init; }
 
-    /// <summary>A <see cref="WatchEvent.Token"/>: what has changed since is told, or a <see cref="WatchEventKind.Gap"/>.</summary>
+    /// <summary>
+    /// Gets the <see cref="WatchEvent.Token"/> from which to resume, or null to start a new watch. A resumed watch delivers the
+    /// changes since that event, or a <see cref="WatchEventKind.Gap"/> if those changes are no longer available.
+    /// </summary>
     public string? ResumeAfter { get; init; }
 
     /// <summary>Called with an error message every 6 s while the watch is stalled. An exception ends the watch.</summary>
@@ -59,31 +66,36 @@ public sealed record WatchOptions
     internal static void FailOnStall(string message) => throw new FirecloudException(message);
 }
 
-/// <summary>Watches keys.</summary>
+/// <summary>Provides extension methods that watch keys for changes.</summary>
 /// <remarks>
-/// Every change is told, or a gap; of changes that follow each other quickly perhaps only the last one. A key's states come in
-/// their order, and one may come twice. Whoever needs a value that is still there reads it.
-/// A watch that no node has served for 6 s is stalled. It keeps retrying, and the client reports the stall to
+/// A watch delivers the latest state of every changed key, or a gap event if changes may have been missed. Rapid changes of one
+/// key may be coalesced into the last change. The events of a key arrive in order, but an event may be delivered twice. An event
+/// can already be outdated when it arrives, so read the key if you need its current value.   A watch is stalled if no node has
+/// served it for 6 seconds. A stalled watch keeps retrying, and the client reports the stall to
 /// <see cref="FirecloudClientOptions.Log"/> and to the health check.
 /// </remarks>
 public static class FirecloudWatches
 {
     private const int ReadAtOnce = 256;
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
-    private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4); // a node says something within three seconds
+    // A healthy node responds within 3 s, even if no key has changed.
+    private static readonly TimeSpan AnswerTime = TimeSpan.FromSeconds(4);
 
-    // The resume token of gap events and of the events that list existing keys. It contains no log positions, so a caller that
-    // resumes from the middle of a listing (before the Current event) receives a gap instead of silently missing keys.
+    // The resume token of gap events and of the events that list existing keys. The token contains no log positions, so a caller
+    // that resumes from the middle of a listing (before the CaughtUp event) receives a gap instead of silently missing keys.
     private static readonly string GapToken = WatchTokens.Print(new WatchToken([]));
 
     /// <summary>
-    /// Tells the keys that begin with a prefix, then each change. It goes on at other nodes by itself, for ever.
+    /// Watches the keys that start with a prefix. The watch first lists the existing keys and then delivers changes. The watch
+    /// fails over to other nodes automatically and runs until it is cancelled.
     /// </summary>
-    /// <param name="client">The client.</param>
-    /// <param name="prefix">"" for all.</param>
-    /// <param name="options">How it begins.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="ArgumentException">The prefix is longer than a key may be, or the token is none.</exception>
+    /// <param name="client">The client that runs the watch.</param>
+    /// <param name="prefix">The key prefix, or an empty string to watch all keys.</param>
+    /// <param name="options">The options that control how the watch starts, or null to use the defaults.</param>
+    /// <param name="cancellationToken">A token that stops the watch.</param>
+    /// <exception cref="ArgumentException">
+    /// The prefix exceeds the cluster's key size limit, or the resume token is invalid.
+    /// </exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
     public static IAsyncEnumerable<WatchEvent> WatchAsync(
         this FirecloudClient client,
@@ -92,12 +104,17 @@ public static class FirecloudWatches
         CancellationToken cancellationToken = default
     ) => FollowAsync(client, new WatchQuestion(Encoding.UTF8.GetBytes(prefix), 0, 0, null), options, cancellationToken);
 
-    /// <summary>The same for one key: longer ones that begin with it are not told.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="key">The key; it need not be there.</param>
-    /// <param name="options">How it begins.</param>
-    /// <param name="cancellationToken">Ends it.</param>
-    /// <exception cref="ArgumentException">The key is empty or too long, or the token is none.</exception>
+    /// <summary>
+    /// Watches a single key. The watch first delivers the current value, if the key exists, and then delivers changes. Longer
+    /// keys that start with the key are not included.
+    /// </summary>
+    /// <param name="client">The client that runs the watch.</param>
+    /// <param name="key">The key to watch. The key does not have to exist.</param>
+    /// <param name="options">The options that control how the watch starts, or null to use the defaults.</param>
+    /// <param name="cancellationToken">A token that stops the watch.</param>
+    /// <exception cref="ArgumentException">
+    /// The key is empty or exceeds the cluster's key size limit, or the resume token is invalid.
+    /// </exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
     public static IAsyncEnumerable<WatchEvent> WatchKeyAsync(
         this FirecloudClient client,
@@ -107,7 +124,7 @@ public static class FirecloudWatches
     ) =>
         key.Bytes is { Length: > 0 } bytes
             ? FollowAsync(client, new WatchQuestion(bytes, 0, 0, null) { IsOneKey = true }, options, cancellationToken)
-            : throw new ArgumentException("The key is empty; a key has at least one byte.", nameof(key));
+            : throw new ArgumentException("The key is empty. A key must have at least one byte.", nameof(key));
 
     private static async IAsyncEnumerable<WatchEvent> FollowAsync(
         FirecloudClient client,
@@ -219,7 +236,7 @@ public static class FirecloudWatches
         }
     }
 
-    // A key that can't be read now will be: a watch does not end because members are away.
+    // Reads the given keys and retries failed reads indefinitely, because a watch must survive the temporary loss of a quorum.
     private static async IAsyncEnumerable<(Key Key, OperationResult Result)> ReadAsync(
         FirecloudClient client,
         StallMonitor monitor,

@@ -1,21 +1,24 @@
-// HedgedGets.cs - a get whose owner is late is asked of another member too, and the first answer counts (Dean, Barroso: The
-// Tail at Scale, 2013). Another member reads at a quorum, so its answer is as good. Writes have one way at a time (protocol.md
-// section 6).
+// Implements hedged requests (Dean and Barroso, "The Tail at Scale", 2013). If the shard owner is slow to respond to a get, the
+// client also sends the get to another member and uses the first successful response. The other member reads from a quorum, so
+// its response is equally consistent. Writes are never hedged, because a write may have only one active attempt (see
+// "At-most-once execution" in docs/protocol.md).
 //
-// INPUTS   Add, for each get that the gateway has taken; Look, every few milliseconds while some have no answer. OUTPUTS  further
-//          requests for the gateway. NOT HERE clocks, timers, Akka.
+// This class has no clock or timer and does not depend on Akka. The hosting actor calls Add for each get that it submits to the
+// gateway, and calls Poll every few milliseconds while gets are pending.
 using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>Asks again for gets that take long.</summary>
-/// <param name="gateway">Runs all requests of this client.</param>
+/// <summary>Sends a second request to another member for each get that is slow to complete.</summary>
+/// <param name="gateway">The gateway that executes all requests of this client.</param>
 internal sealed class HedgedGets(Gateway gateway)
 {
-    /// <summary>How long one member has the request to itself: what nearly every get takes less than.</summary>
+    /// <summary>
+    /// The time in milliseconds after which a pending get is hedged. Nearly all gets complete faster than this.
+    /// </summary>
     public const int AfterMs = 20;
 
-    // Where all are late, more requests would only make them later: at most one in twenty gets is asked twice.
+    // At most one in twenty gets is hedged, because extra requests would only add load when all members are slow.
     private const double PerGet = 0.05;
     private const double MostAtOnce = 10;
 
@@ -23,7 +26,7 @@ internal sealed class HedgedGets(Gateway gateway)
     private readonly List<Hedge> _hedges = [];
     private double _left = MostAtOnce;
 
-    /// <summary>Some may have no answer yet.</summary>
+    /// <summary>Gets a value indicating whether any tracked get or hedged request may still be pending.</summary>
     public bool MayBeLate => _gets.Count + _hedges.Count > 0;
 
     public void Add(ClientCall get, long nowMs)
@@ -40,15 +43,17 @@ internal sealed class HedgedGets(Gateway gateway)
         while (_gets.TryPeek(out var oldest) && (oldest.Get.IsAnswered || nowMs - oldest.SentMs >= AfterMs))
         {
             _gets.Dequeue();
-            // Without a target it waits for a member, and another request would wait as well.
+            // Do not hedge a get that has no target, because no member is available and the hedged request would also have to
+            // wait.
             if (oldest.Get.IsAnswered || oldest.Get.Target < 0 || _left < 1)
                 continue;
             var hedge = new Hedge(oldest.Get, gateway);
             gateway.Submit(hedge);
-            hedge.WithoutQuorum = 0; // that was about the first choice only
+            // The exclusion applies only to the first choice of target, so retries may use any member.
+            hedge.WithoutQuorum = 0;
             if (hedge.Target < 0)
             {
-                gateway.Cancel(hedge); // there is no other member
+                gateway.Cancel(hedge); // No other member is available.
                 continue;
             }
             _left--;
@@ -66,18 +71,20 @@ internal sealed class HedgedGets(Gateway gateway)
             : base(first.Key, first.Operation, first.TimeoutMs)
         {
             (_first, _gateway) = (first, gateway);
-            WithoutQuorum = 1u << first.Target; // goes to another one
+            // Exclude the target of the original get, so that the gateway selects a different member.
+            WithoutQuorum = 1u << first.Target;
             TraceParent = first.TraceParent;
         }
 
-        /// <summary>It has its answer, or the first one has.</summary>
+        /// <summary>Gets a value indicating whether the hedged request or the original get has completed.</summary>
         public bool IsOver => _isAnswered || _first.IsAnswered;
 
         public override void Complete(in OperationResult result)
         {
             _isAnswered = true;
             if (result.Kind != ResultKind.Done || _first.IsAnswered)
-                return; // the first one has time left
+                // A failed hedged request does not fail the original get, which continues until its own timeout.
+                return;
             _first.Complete(result);
             _gateway.Cancel(_first);
         }

@@ -3,25 +3,30 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>Where operations go: a node in the same ActorSystem, or nodes elsewhere.</summary>
+/// <summary>
+/// A connection through which a client submits operations, either to a node in the same actor system or to remote nodes.
+/// </summary>
 internal interface IStore : IAsyncDisposable
 {
-    /// <summary>The system that speaks with the nodes, as soon as there is one.</summary>
+    /// <summary>
+    /// Gets a task that completes with the actor system that communicates with the nodes, as soon as that system has been
+    /// created.
+    /// </summary>
     Task<ActorSystem> Started { get; }
 
     void Submit(PendingRequest request);
 
-    /// <summary>Several as one message. Not to be changed afterwards.</summary>
+    /// <summary>Submits several requests in one message. The caller must not modify the list afterwards.</summary>
     void Submit(IReadOnlyList<PendingRequest> requests);
 
     void Cancel(PendingRequest request);
 
-    /// <summary>The nodes that the client currently knows.</summary>
+    /// <summary>Gets the nodes that the client currently knows.</summary>
     Membership Membership { get; }
 
-    /// <summary>Operations submitted from now on get versions above this one.</summary>
+    /// <summary>Ensures that all writes submitted after this call get versions higher than the given version.</summary>
     void RaiseFloors(EntryVersion floor);
 
-    /// <summary>Completes when operations can be sent, or fails when no node answered.</summary>
+    /// <summary>Waits until operations can be sent, and throws if no node responds within the timeout.</summary>
     Task ConnectedAsync(TimeSpan timeout, CancellationToken cancellationToken);
 }

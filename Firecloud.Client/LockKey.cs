@@ -3,27 +3,29 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client;
 
-/// <summary>A lock's key, and who wants to have it. Not to be used by two at a time.</summary>
-/// <param name="key">The lock's.</param>
-/// <param name="holder">The value while it is held: a name that nobody else has.</param>
-/// <param name="lease">How long it lasts without a renewal.</param>
+/// <summary>Acquires, renews and releases a lock key on behalf of one holder. This class is not thread-safe.</summary>
+/// <param name="key">The key that stores the lock.</param>
+/// <param name="holder">The unique name of the holder, which is stored as the key's value while the lock is held.</param>
+/// <param name="lease">The time for which the lock remains valid without a renewal.</param>
 internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
 {
     private static readonly TimeSpan RetryDelay = TimeSpan.FromMilliseconds(200);
 
-    private bool _isDoubtful; // something may have taken it in this name without our knowing
+    private bool _isDoubtful; // True if an attempt may have acquired the lock for this holder without confirmation.
 
     public TimeSpan Lease { get; } = lease;
 
     public TimeSpan RenewEvery { get; init; } = lease / 3;
 
-    /// <summary>See <see cref="LockOptions.Watch"/>.</summary>
+    /// <summary>Gets a value indicating whether the lock's key is watched. See <see cref="LockOptions.Watch"/>.</summary>
     public bool IsWatched { get; init; }
 
-    /// <summary>For one try to renew it; there is time for others then.</summary>
+    /// <summary>
+    /// Gets the timeout of one renewal attempt, which is a fraction of the lease so that there is time for further attempts.
+    /// </summary>
     private TimeSpan Patience => TimeSpan.FromSeconds(Math.Clamp(Lease.TotalSeconds / 3, 0.1, 10));
 
-    /// <summary>In a name that nobody has had.</summary>
+    /// <summary>Creates a lock key with a new random holder name.</summary>
     public static LockKey New(StoreKey key, LockOptions options) =>
         new(key, System.Text.Encoding.ASCII.GetBytes(RandomNumberGenerator.GetHexString(32, lowercase: true)), options.Lease)
         {
@@ -31,8 +33,8 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
         };
 
     /// <summary>
-    /// Tries once to take the lock. If the outcome is unknown or the response is late, the method confirms the lock by renewing
-    /// it. A returned lock therefore always has enough time left for its next renewal.
+    /// Tries once to acquire the lock. If the outcome is unknown or the response is late, the method confirms the lock by
+    /// renewing it. A returned lock therefore always has enough time left for its next renewal.
     /// </summary>
     /// <returns>The lock, or a Done result whose value is null if the lock has another holder.</returns>
     public async Task<Answer<FirecloudLock?>> TakeAsync(
@@ -78,31 +80,36 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
             ? Unconfirmed($"the last attempt failed ({refused.Reason})")
             : last;
 
-    /// <summary>Lets it last as long again, if this attempt has it.</summary>
+    /// <summary>Extends the lock by a full lease duration, if this holder still has the lock.</summary>
     public Task<OperationResult> RenewAsync(FirecloudClient client, TimeSpan? timeout, CancellationToken cancellationToken) =>
         client.RunAsync(key, Lasting(LockOperations.Renew(holder)), timeout ?? Patience, cancellationToken);
 
-    /// <summary>Nobody waits for it any more: what may have been taken without our knowing is given back.</summary>
+    /// <summary>
+    /// Abandons the acquisition. If an unconfirmed attempt may have acquired the lock, the lock is released in the background.
+    /// </summary>
     public void Forget(FirecloudClient client)
     {
         if (_isDoubtful)
             _ = ReleaseAsync(client);
     }
 
-    /// <summary>Gives it back, if this attempt has it.</summary>
+    /// <summary>Releases the lock, if this holder still has the lock.</summary>
     public Task<OperationResult> ReleaseAsync(FirecloudClient client) =>
         client.RunAsync(key, LockOperations.Release(holder), TimeSpan.FromSeconds(2), CancellationToken.None);
 
-    /// <summary>Watches the key, and ends when it does not name this holder any more. May run beside all else.</summary>
-    /// <exception cref="OperationCanceledException">It was stopped.</exception>
+    /// <summary>
+    /// Watches the lock key and completes when the key no longer contains this holder's name. This method may run concurrently
+    /// with the other methods.
+    /// </summary>
+    /// <exception cref="OperationCanceledException">The watch was cancelled.</exception>
     /// <exception cref="FirecloudException">The client was closed.</exception>
     public async Task UntilRemovedAsync(FirecloudClient client, CancellationToken stop)
     {
         await foreach (var told in client.WatchKeyAsync(key, new WatchOptions { OnlyChanges = true }, stop).ConfigureAwait(false))
         {
             if (told.Entry is { } entry && entry.Value.Span.SequenceEqual(holder))
-                continue; // a renewal
-            // What is told may be from before the lock was taken: only a get says what is now.
+                continue; // The event is a renewal by this holder.
+            // Confirm the loss with a linearizable read, because the event may predate the acquisition of the lock.
             var now = await client.RunAsync(key, Operation.Get, Patience, stop).ConfigureAwait(false);
             // Retry the read until it succeeds. The watch reports the removal of the lock key only once, so giving up here would
             // leave the loss of the lock undetected by the watch.
@@ -117,7 +124,7 @@ internal sealed class LockKey(StoreKey key, byte[] holder, TimeSpan lease)
     }
 
     private static Unknown<FirecloudLock?> Unconfirmed(string reason) =>
-        new($"An earlier attempt may have taken the lock, but {reason}. The caller does not hold the lock; try again.");
+        new($"An earlier attempt may have acquired the lock, but {reason}. The caller does not hold the lock. Try again.");
 
     private Operation Lasting(Operation operation) =>
         operation with

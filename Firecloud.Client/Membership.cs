@@ -7,7 +7,7 @@ namespace Firecloud.Client;
 /// <param name="Limits">The maximum key and value sizes, or null until a node has responded.</param>
 internal sealed record Membership(IReadOnlyList<string> Nodes, SizeLimits? Limits)
 {
-    /// <summary>Creates a snapshot from member slots, skipping the free ones.</summary>
+    /// <summary>Creates a snapshot from member slots, skipping the vacant slots.</summary>
     public static Membership Of(IEnumerable<Member> members, SizeLimits? limits = null) =>
         new([.. members.Where(m => m != Member.Nobody).Select(m => m.ToString()).Distinct()], limits);
 }

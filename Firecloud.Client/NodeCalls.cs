@@ -5,18 +5,25 @@ using Firecloud.Transport;
 
 namespace Firecloud.Client;
 
-/// <summary>Questions and orders to one node: everything that is no operation on a key.</summary>
+/// <summary>Sends requests and admin commands to a specific node. Key operations go through the gateway instead.</summary>
 internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
 {
     private const string AdminActor = "master";
 
-    // Of whatever cluster: checks ranges against the largest that there may be.
+    // This codec works with any cluster, because it validates member and shard indexes against the largest possible
+    // configuration.
     private static readonly Codec AnyCluster = new(Votes.MaxMembers, 65536);
 
-    /// <summary>The current members as host:port, healthy ones first. Until a node has responded, these are the seeds.</summary>
+    /// <summary>
+    /// Gets the addresses (host:port) of the current members, with healthy members first. Until a node has responded, the list
+    /// contains the seed addresses.
+    /// </summary>
     public IReadOnlyList<string> Contacts => store.Membership.Nodes;
 
-    /// <summary>host:port of the node that <see cref="AnyNode"/> asks first, so that watches meet there; any thread.</summary>
+    /// <summary>
+    /// Gets or sets the address (host:port) of the node that <see cref="AnyNode"/> tries first, so that all watches of the client
+    /// use the same node. This property is thread-safe.
+    /// </summary>
     public string? Preferred { get; set; }
 
     /// <summary>Waits until the client has learned the members, and returns them.</summary>
@@ -40,7 +47,7 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
     public async Task<NodeStatus> StatusAsync(string node, TimeSpan timeout) =>
         await AskAsync(node, ActorNames.Clients, new StatusRequest(), timeout).ConfigureAwait(false) is StatusReply reply
             ? NodeStatus.FromJson(reply.Json)!
-            : throw new FirecloudException($"{node} gave no status; is it of another version?");
+            : throw new FirecloudException($"{node} did not return its status. Check that the node runs a compatible version.");
 
     /// <summary>Sends an admin command to a node.</summary>
     public Task<AdminReply> OrderAsync(string node, AdminOrder order, TimeSpan timeout, CancellationToken stop = default) =>
@@ -50,7 +57,7 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
     public Task<AdminReply> OrderAsync(string node, MemberRequest order, TimeSpan timeout, CancellationToken stop = default) =>
         SendCommandAsync(node, order, timeout, stop);
 
-    /// <returns>The reply to a command that was done or refused.</returns>
+    /// <returns>The node's response, which states whether the command was executed or refused.</returns>
     /// <exception cref="FirecloudException">The command was not sent, or its outcome is unknown; see
     /// <see cref="FirecloudException.MayHaveHappened"/>.</exception>
     /// <exception cref="OperationCanceledException">The call was cancelled before the command was sent.</exception>
@@ -68,7 +75,7 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
         catch (Exception e) when (changesState && e is FirecloudException or OperationCanceledException)
         {
             throw new FirecloudException(
-                $"The command was sent to {node}, but no reply arrived. It may have taken effect; see firecloud status.",
+                $"The command was sent to {node}, but no response arrived. The command may have taken effect. Run 'firecloud status' to check.",
                 mayHaveHappened: true
             );
         }
@@ -76,12 +83,12 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
         {
             AdminReply { IsUnknown: true } unknown => throw new FirecloudException(unknown.Message, mayHaveHappened: true),
             AdminReply reply => reply,
-            _ => throw new FirecloudException($"{node} sent an unexpected reply; check its version.", changesState),
+            _ => throw new FirecloudException($"{node} sent an unexpected response. Check that the node runs a compatible version.", changesState),
         };
     }
 
-    /// <summary>Asks an actor of a node.</summary>
-    /// <exception cref="FirecloudException">No answer came in time, or it is none.</exception>
+    /// <summary>Sends a request to an actor on a node and returns the decoded response.</summary>
+    /// <exception cref="FirecloudException">The node did not respond in time, or its response cannot be decoded.</exception>
     public async Task<object> AskAsync(
         string node,
         string actor,
@@ -97,12 +104,12 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
         }
         catch (MalformedBytesException e)
         {
-            throw new FirecloudException($"{node} gave an answer that can't be read; is it of another version? {e.Message}", e);
+            throw new FirecloudException($"The response of {node} cannot be decoded. Check that the node runs a compatible version. {e.Message}", e);
         }
     }
 
-    /// <summary>Asks an actor of a node; the answer as it came.</summary>
-    /// <exception cref="FirecloudException">No answer came in time.</exception>
+    /// <summary>Sends a request to an actor on a node and returns the response frame without decoding it.</summary>
+    /// <exception cref="FirecloudException">The node did not respond in time.</exception>
     public async Task<Frame> AskFrameAsync(
         string node,
         string actor,
@@ -124,10 +131,10 @@ internal sealed class NodeCalls(IStore store, FirecloudClientOptions options)
         catch (Exception e) when (e is AskTimeoutException or TimeoutException)
         {
             var needsSecret = options.Secret is not null && (actor == AdminActor || message is ScanQuestion);
-            var what = message is ScanQuestion ? "Backups" : "Orders";
+            var what = message is ScanQuestion ? "Backups" : "Admin commands";
             throw new FirecloudException(
-                $"{node} did not answer within {timeout.TotalMilliseconds:0} ms."
-                    + (needsSecret ? $" {what} need the members' secret." : ""),
+                $"{node} did not respond within {timeout.TotalMilliseconds:0} ms."
+                    + (needsSecret ? $" {what} require the members' secret." : ""),
                 e
             );
         }

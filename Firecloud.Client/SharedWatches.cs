@@ -4,28 +4,34 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Client;
 
-/// <summary>What the watches of one client share. Any thread.</summary>
-/// <param name="nodes">Of that client.</param>
+/// <summary>The state that all watches of one client share. This class is thread-safe.</summary>
+/// <param name="nodes">The client's helper for sending requests to individual nodes.</param>
 internal sealed class SharedWatches(NodeCalls nodes)
 {
     private const int MostLocks = 32;
 
     private readonly Dictionary<(string Node, ulong Channel, long After), Task<object>> _underWay = [];
 
-    /// <summary>One for each lock that is watched: a client may hold more locks than a node watches keys.</summary>
+    /// <summary>
+    /// Gets the semaphore that limits the number of watched locks, because a client may hold more locks than a node allows it to
+    /// watch.
+    /// </summary>
     public SemaphoreSlim LockPlaces { get; } = new(MostLocks);
 
-    /// <summary>The watches that are stalled now, each with a message for the health check.</summary>
+    /// <summary>Gets the watches that are currently stalled, each with a message for the health check.</summary>
     public ConcurrentDictionary<StallMonitor, string> Stalled { get; } = [];
 
-    /// <summary>Asks a node. Watches that have come equally far there wait for one answer.</summary>
+    /// <summary>
+    /// Sends a watch request to a node. Watches that are at the same position of the same channel on that node share one request.
+    /// </summary>
     /// <inheritdoc cref="NodeCalls.AskAsync"/>
     public async Task<object> AskAsync(string node, WatchQuestion question, TimeSpan timeout, CancellationToken stop)
     {
         if (question.Channel != 0)
         {
             var answer = await Join(node, question, timeout, out var isOwn).WaitAsync(stop).ConfigureAwait(false);
-            // What a node says to who begins rests on his own token.
+            // A response that opens a new channel depends on the resume token of the watch that sent the request. Other watches
+            // cannot use that response and send their own request.
             if (isOwn || answer is not WatchAnswer { Begins: true })
                 return answer;
         }

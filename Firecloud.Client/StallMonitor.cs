@@ -6,9 +6,9 @@ namespace Firecloud.Client;
 /// <summary>
 /// Detects when a watch has stalled, and reports the stall to the watch's callback, the log and the health check.
 /// </summary>
-/// <param name="client">The client of the watch.</param>
+/// <param name="client">The client that runs the watch.</param>
 /// <param name="watch">The watched key or prefix.</param>
-/// <param name="onStall">See <see cref="WatchOptions.OnStall"/>.</param>
+/// <param name="onStall">An optional callback that receives an error message every 6 s while the watch is stalled.</param>
 internal sealed class StallMonitor(FirecloudClient client, WatchQuestion watch, Action<string>? onStall)
 {
     // The timeout is long enough that a single failover is not reported as a stall: it takes 4 s to detect a dead node and about
@@ -17,7 +17,7 @@ internal sealed class StallMonitor(FirecloudClient client, WatchQuestion watch, 
 
     /// <summary>Waits for a step of the watch that depends on the cluster.</summary>
     /// <param name="step">The step, which retries until it succeeds.</param>
-    /// <param name="lastError">Returns the reason why the last attempt of the step failed.</param>
+    /// <param name="lastError">A function that returns the reason why the last attempt of the step failed.</param>
     public async Task<T> WaitAsync<T>(Task<T> step, Func<string> lastError)
     {
         var stalls = 0;

@@ -4,21 +4,22 @@ using System.Text;
 namespace Firecloud.Client;
 
 /// <summary>
-/// A key as a caller gives it, from text (as UTF-8) or bytes. One that is empty or too long is answered with a sentence.
+/// A key, which converts implicitly from a string (encoded as UTF-8) or a byte array. An operation on a key that is empty or too
+/// long is refused with an error message.
 /// </summary>
-/// <param name="Bytes">The bytes.</param>
+/// <param name="Bytes">The bytes of the key.</param>
 public readonly record struct StoreKey(byte[] Bytes)
 {
-    /// <summary>From text.</summary>
+    /// <summary>Converts a string to a key by encoding it as UTF-8.</summary>
     public static implicit operator StoreKey(string text) => new(Encoding.UTF8.GetBytes(text));
 
-    /// <summary>From bytes.</summary>
+    /// <summary>Converts a byte array to a key without copying the array.</summary>
     public static implicit operator StoreKey(byte[] bytes) => new(bytes);
 
-    /// <summary>The bytes as UTF-8 text.</summary>
+    /// <summary>Gets the key decoded as UTF-8 text.</summary>
     public string Text => Encoding.UTF8.GetString(Bytes ?? []);
 
-    /// <summary>The same bytes.</summary>
+    /// <summary>Returns true if both keys consist of the same bytes.</summary>
     public bool Equals(StoreKey other) => Bytes.AsSpan().SequenceEqual(other.Bytes);
 
     /// <inheritdoc/>
@@ -29,24 +30,24 @@ public readonly record struct StoreKey(byte[] Bytes)
         return hash.ToHashCode();
     }
 
-    /// <summary><see cref="Text"/>.</summary>
+    /// <summary>Returns the key decoded as UTF-8 text.</summary>
     public override string ToString() => Text;
 
-    /// <summary>From text.</summary>
+    /// <summary>Creates a key from a string by encoding it as UTF-8.</summary>
     public static StoreKey FromString(string text) => text;
 
-    /// <summary>From bytes.</summary>
+    /// <summary>Creates a key from a byte array without copying the array.</summary>
     public static StoreKey FromByteArray(byte[] bytes) => bytes;
 }
 
-/// <summary>A value, from text (as UTF-8) or bytes.</summary>
-/// <param name="Bytes">The bytes.</param>
+/// <summary>A value to write, which converts implicitly from a string (encoded as UTF-8) or from bytes.</summary>
+/// <param name="Bytes">The bytes of the value.</param>
 public readonly record struct StoreValue(byte[] Bytes)
 {
-    /// <summary>From text.</summary>
+    /// <summary>Converts a string to a value by encoding it as UTF-8.</summary>
     public static implicit operator StoreValue(string text) => new(Encoding.UTF8.GetBytes(text));
 
-    /// <summary>From bytes.</summary>
+    /// <summary>Converts a byte array to a value without copying the array.</summary>
     /// <exception cref="ArgumentNullException">The array is null.</exception>
     public static implicit operator StoreValue(byte[] bytes)
     {
@@ -54,24 +55,24 @@ public readonly record struct StoreValue(byte[] Bytes)
         return new StoreValue(bytes);
     }
 
-    /// <summary>From bytes.</summary>
+    /// <summary>Converts a block of memory to a value by copying the bytes.</summary>
     public static implicit operator StoreValue(ReadOnlyMemory<byte> bytes) => new(bytes.ToArray());
 
-    /// <summary>Converts text to an optional value. Null stays null, which means "no value".</summary>
+    /// <summary>Converts a string to an optional value. A null string converts to null, which means "no value".</summary>
     public static implicit operator StoreValue?(string? text) => text is null ? default(StoreValue?) : FromString(text);
 
-    /// <summary>Converts bytes to an optional value. Null stays null, which means "no value".</summary>
+    /// <summary>Converts a byte array to an optional value. A null array converts to null, which means "no value".</summary>
     public static implicit operator StoreValue?(byte[]? bytes) => bytes is null ? default(StoreValue?) : new StoreValue(bytes);
 
-    /// <summary>Converts bytes to an optional value.</summary>
+    /// <summary>Converts a block of memory to an optional value by copying the bytes.</summary>
     /// <exception cref="ArgumentException">
     /// <paramref name="bytes"/> is <c>default</c>. That value is ambiguous between "no value" and "an empty value", because C#
     /// converts the null in <c>condition ? null : memory</c> to it.
     /// </exception>
     public static implicit operator StoreValue?(ReadOnlyMemory<byte> bytes) => FromUnambiguous(bytes);
 
-    /// <summary>From what is written.</summary>
-    /// <param name="write">Writes the value, as serializers do.</param>
+    /// <summary>Creates a value from the bytes that a callback writes to a buffer.</summary>
+    /// <param name="write">A callback that writes the bytes of the value, for example by calling a serializer.</param>
     public static StoreValue Written(Action<IBufferWriter<byte>> write)
     {
         var buffer = new ArrayBufferWriter<byte>();
@@ -79,13 +80,13 @@ public readonly record struct StoreValue(byte[] Bytes)
         return new StoreValue(buffer.WrittenSpan.ToArray());
     }
 
-    /// <summary>From text.</summary>
+    /// <summary>Creates a value from a string by encoding it as UTF-8.</summary>
     public static StoreValue FromString(string text) => text;
 
-    /// <summary>From bytes.</summary>
+    /// <summary>Creates a value from a byte array without copying the array.</summary>
     public static StoreValue FromByteArray(byte[] bytes) => bytes;
 
-    /// <summary>From bytes.</summary>
+    /// <summary>Creates a value from a block of memory by copying the bytes.</summary>
     public static StoreValue FromReadOnlyMemory(ReadOnlyMemory<byte> bytes) => bytes;
 
     private static StoreValue FromUnambiguous(ReadOnlyMemory<byte> bytes) =>

@@ -4,7 +4,7 @@ using Firecloud.Transport;
 
 namespace Firecloud.Client;
 
-/// <summary>A node in the same ActorSystem.</summary>
+/// <summary>A connection to a node that runs in the same actor system as the client.</summary>
 internal sealed class LocalStore(ActorSystem system, ILocalGateway node) : IStore
 {
     public Task<ActorSystem> Started { get; } = Task.FromResult(system);
@@ -36,7 +36,7 @@ internal sealed class LocalStore(ActorSystem system, ILocalGateway node) : IStor
     }
 }
 
-/// <summary>Nodes elsewhere, through a <see cref="ClientActor"/>.</summary>
+/// <summary>A connection to remote nodes, which sends all requests through a <see cref="ClientActor"/>.</summary>
 internal sealed class RemoteStore : IStore
 {
     private readonly IActorRef _actor;
@@ -83,8 +83,8 @@ internal sealed class RemoteStore : IStore
 
     public static FirecloudException NobodyAnswered(IReadOnlyList<Member> nodes, TimeSpan timeout) =>
         new(
-            $"None of {string.Join(", ", nodes)} answered within {timeout.TotalMilliseconds:0} ms. "
-                + "Check that the nodes run, that the addresses are written as in their settings, that UDP reaches them, and that the secret is theirs."
+            $"None of the nodes {string.Join(", ", nodes)} responded within {timeout.TotalMilliseconds:0} ms. "
+                + "Check that the nodes are running, that the addresses match the nodes' settings exactly, that UDP traffic is not blocked, and that the client uses the correct secret."
         );
 
     public async ValueTask DisposeAsync() => await _actor.GracefulStop(TimeSpan.FromSeconds(2)).ConfigureAwait(false);

@@ -1,8 +1,9 @@
-// FirecloudCache.cs - IDistributedCache. What is not done is an exception: neither a miss nor a success, so that no caller
-// computes or trusts anything because of it.
+// An implementation of IDistributedCache. An operation that is refused or has an unknown outcome throws, so that callers never
+// mistake a failure for a cache miss or a successful write.
 //
-// VALUE    one byte: 0, or 1 and then 8 bytes with the absolute expiry in milliseconds since 1970, of an entry that slides,
-//          too; then the entry.
+// A stored value starts with a one-byte tag, and ends with the cached data. Tag 0 has no further header. Tag 1 marks an entry
+// with both a sliding and an absolute expiration, and is followed by the absolute expiration as 8 bytes (milliseconds since the
+// Unix epoch).
 using System.Buffers;
 using System.Buffers.Binary;
 using Firecloud.Client;
@@ -40,7 +41,7 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
         var now = client.Time.GetUtcNow();
         var end = options.AbsoluteExpirationRelativeToNow is { } life ? now + life : options.AbsoluteExpiration;
         if (end <= now)
-            throw new ArgumentOutOfRangeException(nameof(options), end, "The entry would have expired already.");
+            throw new ArgumentOutOfRangeException(nameof(options), end, "The absolute expiration must be in the future.");
         // Ignore the sliding expiration if the absolute expiration comes first, because the sliding one could never take effect.
         var sliding = end - now <= options.SlidingExpiration ? null : options.SlidingExpiration;
         var (slides, head) = (sliding is not null && end is not null, 1);
@@ -86,7 +87,7 @@ internal sealed class FirecloudCache(FirecloudClient client, string prefix) : IB
 
     public void Remove(string key) => RemoveAsync(key).GetAwaiter().GetResult();
 
-    // One operation: the owner lets an entry that slides last as long again, and tells it.
+    // Reads an entry and resets its sliding expiration in a single operation.
     private async Task<ReadOnlyMemory<byte>?> ReadAsync(string key, CancellationToken token)
     {
         var got = await client.GetAndRenewAsync(prefix + key, cancellationToken: token).ConfigureAwait(false);

@@ -3,10 +3,14 @@ using Microsoft.Extensions.Configuration;
 
 namespace Firecloud.Extensions;
 
-/// <summary>Keys of the cluster as configuration, which changes with them.</summary>
-/// <param name="options">How the cluster is reached.</param>
-/// <param name="prefix">With which the keys begin; the rest, with ':' between its parts, is the name.</param>
-/// <param name="patience">How long the application waits for the cluster at its start; then it begins without.</param>
+/// <summary>A configuration source that reads settings from Firecloud keys and reloads them when the keys change.</summary>
+/// <param name="options">The options for connecting to the cluster.</param>
+/// <param name="prefix">
+/// The key prefix. The rest of each key is the name of the setting, with ':' as the section separator.
+/// </param>
+/// <param name="patience">
+/// The maximum time to wait for the settings at startup. After this time, the application starts without the settings.
+/// </param>
 internal sealed class FirecloudConfigurationSource(FirecloudOptions options, string prefix, TimeSpan patience)
     : IConfigurationSource
 {
@@ -53,7 +57,8 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             _ends.Dispose();
         }
 
-        // A callback that throws must not keep later changes from the others. There is no logger yet where configuration is read.
+        // Raises the reload token and catches exceptions from callbacks, so that a failing callback does not stop later reloads.
+        // Errors go to standard error, because no logger is available while the configuration is being built.
         private void TellApplication()
         {
             try
@@ -94,7 +99,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
                             break;
                     }
                     if (!isWhole)
-                        continue; // the settings from before hold until all are known
+                        continue; // Keep the previous settings until the listing of all keys is complete.
                     var settings = new Dictionary<string, string?>(data.Count, StringComparer.OrdinalIgnoreCase);
                     foreach (var (key, value) in data)
                         settings[key] = value;
@@ -105,7 +110,7 @@ internal sealed class FirecloudConfigurationSource(FirecloudOptions options, str
             }
             catch (OperationCanceledException) when (stop.IsCancellationRequested)
             {
-                // The application ends.
+                // The provider was disposed because the application is shutting down.
             }
 #pragma warning disable CA1031 // No caller awaits this task, so every failure must be reported here.
             catch (Exception e)

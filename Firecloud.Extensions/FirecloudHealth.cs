@@ -19,7 +19,7 @@ internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? co
             Done<Entry?> => CheckWatches(),
             Refused<Entry?> { Reason: RefusalReason.NoQuorum } no => new HealthCheckResult(
                 context.Registration.FailureStatus,
-                $"{no.Message} {no.VotesReachable} of {no.VotesNeeded} votes needed can be reached."
+                $"{no.Message} Reachable votes: {no.VotesReachable} of {no.VotesNeeded} required."
             ),
             Refused<Entry?> no => new HealthCheckResult(context.Registration.FailureStatus, no.Message),
             var unknown => new HealthCheckResult(context.Registration.FailureStatus, ((Unknown<Entry?>)unknown).Message),
@@ -29,7 +29,7 @@ internal sealed class FirecloudHealth(FirecloudClient client, IConfiguration? co
     {
         string[] errors = [.. client.Watches.Stalled.Values, .. FirecloudConfigurationSource.ErrorsOf(configuration)];
         return errors.Length == 0
-            ? HealthCheckResult.Healthy("A quorum answers.")
-            : HealthCheckResult.Degraded($"Watches that deliver no changes: {errors.Length}. {string.Join(" ", errors.Take(3))}");
+            ? HealthCheckResult.Healthy("A quorum is reachable.")
+            : HealthCheckResult.Degraded($"{errors.Length} watch(es) are not delivering changes. {string.Join(" ", errors.Take(3))}");
     }
 }

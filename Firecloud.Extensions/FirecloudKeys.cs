@@ -1,9 +1,10 @@
-// FirecloudKeys.cs - where DataProtection keeps its keys: as one XML document in one value, which each change replaces in one
-// step.
+// Stores the ASP.NET Core Data Protection key ring as one XML document in a single Firecloud value, which each change replaces
+// atomically.
 //
-// ONE KEY  an instance that finds no key makes one. When many start at once each would have its own, and some of them would not
-//          know the others' for a while. So a new key is added only if no other has come since this instance looked last:
-//          DataProtection looks again after it has made one, and takes what it finds.
+// An application instance that finds no key creates one. If many instances start concurrently, each could create its own key and
+// temporarily be unable to decrypt the data of the others. A new key is therefore stored only if no other key has been added
+// since this instance last read the key ring. Data Protection reads the key ring again after creating a key, and uses the key
+// that it finds.
 using System.Xml.Linq;
 using Firecloud.Client;
 using Microsoft.AspNetCore.DataProtection.Repositories;

@@ -3,7 +3,7 @@ using Medallion.Threading;
 
 namespace Firecloud.Extensions;
 
-/// <summary>Locks as DistributedLock has them.</summary>
+/// <summary>Adapts Firecloud locks to the interfaces of the DistributedLock library.</summary>
 internal sealed class FirecloudLockProvider(FirecloudClient client, LockOptions? options) : IDistributedLockProvider
 {
     public IDistributedLock CreateLock(string name) => new Lock(client, name, options ?? new LockOptions());
@@ -28,7 +28,7 @@ internal sealed class FirecloudLockProvider(FirecloudClient client, LockOptions?
             CancellationToken cancellationToken = default
         ) =>
             await TryAcquireAsync(timeout ?? Timeout.InfiniteTimeSpan, cancellationToken).ConfigureAwait(false)
-            ?? throw new TimeoutException($"Somebody else had the lock {name} for {timeout}.");
+            ?? throw new TimeoutException($"The lock {name} was not acquired within {timeout}, because another holder has it.");
 
         public IDistributedSynchronizationHandle? TryAcquire(
             TimeSpan timeout = default,

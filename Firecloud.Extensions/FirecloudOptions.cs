@@ -5,10 +5,15 @@ using Microsoft.Extensions.Options;
 
 namespace Firecloud.Extensions;
 
-/// <summary>How an application reaches its cluster. From the section "Firecloud" of the configuration, unless said otherwise.</summary>
+/// <summary>
+/// The options with which an application connects to a Firecloud cluster. By default, the options are bound from the "Firecloud"
+/// configuration section.
+/// </summary>
 public sealed partial class FirecloudOptions
 {
-    /// <summary>host:port of one node or more; the others are learnt from it.</summary>
+    /// <summary>
+    /// Gets the addresses of one or more nodes, as host:port. The client discovers the remaining nodes automatically.
+    /// </summary>
     public IList<string> Nodes { get; } = [];
 
     /// <inheritdoc cref="FirecloudClientOptions.Secret"/>
@@ -50,7 +55,9 @@ public sealed partial class FirecloudOptions
     [LoggerMessage(1, LogLevel.Error, "{Text}")]
     private static partial void Failed(ILogger logger, Exception? cause, string text);
 
-    /// <summary>Says at the start what can't work, rather than at the first request.</summary>
+    /// <summary>
+    /// Validates the options at application startup, so that invalid settings are reported before the first request.
+    /// </summary>
     internal sealed class Validator : IValidateOptions<FirecloudOptions>
     {
         public ValidateOptionsResult Validate(string? name, FirecloudOptions options)

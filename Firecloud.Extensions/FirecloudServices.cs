@@ -10,17 +10,23 @@ using Microsoft.Extensions.Diagnostics.HealthChecks;
 using Microsoft.Extensions.Logging;
 using Microsoft.Extensions.Options;
 
-// Where applications look for such methods: no further using is needed.
+// The extension methods are in this namespace by convention, so that applications need no additional using directive.
 namespace Microsoft.Extensions.DependencyInjection;
 
-/// <summary>Firecloud in an application's services.</summary>
+/// <summary>
+/// Provides extension methods that register Firecloud with dependency injection, configuration, health checks and Data
+/// Protection.
+/// </summary>
 public static class FirecloudServices
 {
     /// <summary>
-    /// Adds a <see cref="FirecloudClient"/>, which connects by itself, with the options of the configuration's section "Firecloud".
+    /// Registers a singleton <see cref="FirecloudClient"/> that connects in the background. By default, the options are bound
+    /// from the "Firecloud" configuration section.
     /// </summary>
-    /// <param name="services">The application's.</param>
-    /// <param name="configure">Changes the options; with it no configuration is needed.</param>
+    /// <param name="services">The service collection to add the client to.</param>
+    /// <param name="configure">
+    /// An optional callback that sets the options. If a callback is given, the configuration section is not read.
+    /// </param>
     public static IServiceCollection AddFirecloud(this IServiceCollection services, Action<FirecloudOptions>? configure = null)
     {
         Add(services, Options.Options.DefaultName, "Firecloud", configure);
@@ -28,11 +34,14 @@ public static class FirecloudServices
     }
 
     /// <summary>
-    /// Adds a client of another cluster, for <c>[FromKeyedServices(name)]</c>, with the options of the section "Firecloud:name".
+    /// Registers a keyed <see cref="FirecloudClient"/> for an additional cluster, which can be injected with
+    /// <c>[FromKeyedServices(name)]</c>. By default, the options are bound from the "Firecloud:{name}" configuration section.
     /// </summary>
-    /// <param name="services">The application's.</param>
-    /// <param name="name">Its key.</param>
-    /// <param name="configure">Changes the options; with it no configuration is needed.</param>
+    /// <param name="services">The service collection to add the client to.</param>
+    /// <param name="name">The service key of the client, which is also the name of its configuration subsection.</param>
+    /// <param name="configure">
+    /// An optional callback that sets the options. If a callback is given, the configuration section is not read.
+    /// </param>
     public static IServiceCollection AddKeyedFirecloud(
         this IServiceCollection services,
         string name,
@@ -44,20 +53,24 @@ public static class FirecloudServices
     }
 
     /// <summary>
-    /// Adds an <see cref="IDistributedCache"/> that all instances of the application share, for sessions, HybridCache and others.
+    /// Registers an <see cref="IDistributedCache"/> that stores its entries in Firecloud. All instances of the application share
+    /// the cache, which can back session state or HybridCache.
     /// </summary>
-    /// <param name="services">The application's, with a client: <c>AddFirecloud</c>.</param>
-    /// <param name="prefix">Of its keys.</param>
+    /// <param name="services">The service collection, in which a client must also be registered with <c>AddFirecloud</c>.</param>
+    /// <param name="prefix">The prefix that is added to every cache key.</param>
     public static IServiceCollection AddFirecloudCache(this IServiceCollection services, string prefix = "cache:") =>
         services.AddSingleton<IDistributedCache>(s => new FirecloudCache(s.GetRequiredService<FirecloudClient>(), prefix));
 
     /// <summary>
-    /// Lets HybridCache forget at once what another instance has changed or removed. Without it an entry is served from this
-    /// process' memory until its local expiration. The whole <c>IMemoryCache</c> is emptied when the watch begins,
-    /// after a gap, and every 6 s while the watch is stalled. The <c>IMemoryCache</c> must be a <c>MemoryCache</c>.
+    /// Registers a background service that evicts an entry from HybridCache's in-memory cache as soon as another instance changes
+    /// or removes the entry. Without this service, the entry is served from memory until its local expiration.   The entire
+    /// <c>IMemoryCache</c> is cleared when the watch starts, after changes may have been missed, and every 6 seconds while the
+    /// watch is stalled. The <c>IMemoryCache</c> must be a <c>MemoryCache</c>.
     /// </summary>
-    /// <param name="services">The application's, with HybridCache and <c>AddFirecloudCache</c>.</param>
-    /// <param name="prefix">The same as there.</param>
+    /// <param name="services">
+    /// The service collection, in which HybridCache and <c>AddFirecloudCache</c> must also be registered.
+    /// </param>
+    /// <param name="prefix">The key prefix, which must match the prefix passed to <c>AddFirecloudCache</c>.</param>
     public static IServiceCollection AddFirecloudCacheInvalidation(this IServiceCollection services, string prefix = "cache:") =>
         services
             .AddMemoryCache()
@@ -67,13 +80,18 @@ public static class FirecloudServices
                 prefix
             ));
 
-    /// <summary>Reads configuration from keys of the cluster, and again whenever one changes.</summary>
-    /// <param name="builder">The application's.</param>
-    /// <param name="configure">Says how the cluster is reached.</param>
-    /// <param name="prefix">Of the keys: "config:Logging:LogLevel:Default" is Logging:LogLevel:Default.</param>
+    /// <summary>
+    /// Adds a configuration source that reads settings from Firecloud keys and reloads them whenever a key changes.
+    /// </summary>
+    /// <param name="builder">The configuration builder to add the source to.</param>
+    /// <param name="configure">A callback that sets the options for connecting to the cluster.</param>
+    /// <param name="prefix">
+    /// The prefix of the keys that hold settings. With the default prefix, the key "config:Logging:LogLevel:Default" provides the
+    /// setting Logging:LogLevel:Default.
+    /// </param>
     /// <param name="patience">
-    /// How long to wait for the cluster at the start; then the application begins without these settings, and gets them later.
-    /// Default 10 s.
+    /// The maximum time to wait for the cluster at startup. After this time, the application starts without these settings and
+    /// loads them when the cluster becomes available. The default is 10 seconds.
     /// </param>
     public static IConfigurationBuilder AddFirecloud(
         this IConfigurationBuilder builder,
@@ -87,9 +105,11 @@ public static class FirecloudServices
         return builder.Add(new FirecloudConfigurationSource(options, prefix, patience ?? TimeSpan.FromSeconds(10)));
     }
 
-    /// <summary>Adds locks for DistributedLock's <see cref="IDistributedLockProvider"/>.</summary>
-    /// <param name="services">The application's, with a client: <c>AddFirecloud</c>.</param>
-    /// <param name="options">How long a lock lasts without its holder.</param>
+    /// <summary>
+    /// Registers an <see cref="IDistributedLockProvider"/> for the DistributedLock library that uses Firecloud locks.
+    /// </summary>
+    /// <param name="services">The service collection, in which a client must also be registered with <c>AddFirecloud</c>.</param>
+    /// <param name="options">The lock options, such as the lease duration, or null to use the defaults.</param>
     public static IServiceCollection AddFirecloudLocks(this IServiceCollection services, LockOptions? options = null) =>
         services.AddSingleton<IDistributedLockProvider>(s => new FirecloudLockProvider(
             s.GetRequiredService<FirecloudClient>(),
@@ -100,9 +120,9 @@ public static class FirecloudServices
     /// Adds a health check that is unhealthy if no quorum can read a key, and degraded while a watch of the client or of the
     /// application's configuration is stalled.
     /// </summary>
-    /// <param name="builder">The application's.</param>
-    /// <param name="name">The check's.</param>
-    /// <param name="tags">For example "ready".</param>
+    /// <param name="builder">The builder to add the health check to.</param>
+    /// <param name="name">The name of the health check.</param>
+    /// <param name="tags">Optional tags for filtering health checks, for example "ready".</param>
     public static IHealthChecksBuilder AddFirecloud(
         this IHealthChecksBuilder builder,
         string name = "firecloud",
@@ -118,10 +138,11 @@ public static class FirecloudServices
         );
 
     /// <summary>
-    /// Keeps the keys of DataProtection in the cluster. Instances that start together end with one active key.
+    /// Stores the ASP.NET Core Data Protection key ring in Firecloud. Application instances that start concurrently agree on a
+    /// single active key.
     /// </summary>
-    /// <param name="builder">The application's.</param>
-    /// <param name="key">The key of the store that has them all. One for each application.</param>
+    /// <param name="builder">The Data Protection builder to configure.</param>
+    /// <param name="key">The Firecloud key that stores the key ring. Use a different key for each application.</param>
     public static IDataProtectionBuilder PersistKeysToFirecloud(
         this IDataProtectionBuilder builder,
         string key = "data-protection"

@@ -5,8 +5,8 @@ using Microsoft.Extensions.Hosting;
 namespace Firecloud.Extensions;
 
 /// <summary>
-/// Removes from this process' memory what another instance has changed in the shared cache: HybridCache keeps entries there,
-/// under the same keys, for as long as their local expiration says.
+/// Evicts entries from the in-memory cache when another instance changes them in the distributed cache. HybridCache keeps local
+/// copies under the same keys, and would otherwise serve the copies until their local expiration.
 /// </summary>
 internal sealed class LocalCacheInvalidation(FirecloudClient client, IMemoryCache memory, string prefix) : BackgroundService
 {

@@ -1,4 +1,5 @@
-// BackupFormat.cs - the bytes of a backup file; docs/backup-format.md describes them and changes with this file.
+// The binary format of a backup file. The format is specified in docs/backup-format.md, which must be updated together with this
+// file.
 using System.Buffers.Binary;
 using System.IO.Hashing;
 using Firecloud.Protocol;
@@ -14,22 +15,26 @@ internal enum BlockKind : byte
 
 internal static class BackupFormat
 {
-    /// <summary>The format that is written, and the newest that is read.</summary>
+    /// <summary>The format version that this program writes, which is also the newest version that it can read.</summary>
     public const uint Format = 2;
 
     /// <summary>The oldest readable format. Format 1 has no leases and is otherwise identical to format 2.</summary>
     public const uint MinFormat = 1;
 
-    /// <summary>Magic and format.</summary>
+    /// <summary>The length in bytes of the file preamble, which consists of the magic bytes and the format version.</summary>
     public const int PreambleLength = 12;
 
-    /// <summary>Kind, length and sum before each block.</summary>
+    /// <summary>
+    /// The length in bytes of a block header, which consists of the block kind, the content length and the checksum.
+    /// </summary>
     public const int BlockHeadLength = 13;
 
-    /// <summary>About how many bytes of records go into a block.</summary>
+    /// <summary>The target size of a records block, in bytes. A block is written as soon as it reaches this size.</summary>
     public const int BlockSize = 256 * 1024;
 
-    /// <summary>A block is never longer: the largest key and value that a cluster can hold fit.</summary>
+    /// <summary>
+    /// The maximum size of a block, in bytes. The limit is large enough for the largest key and value that a cluster can store.
+    /// </summary>
     public const int MaxBlock = 16 << 20;
 
     public static ReadOnlySpan<byte> Magic => "FIRECLBK"u8;
@@ -51,7 +56,10 @@ internal static class BackupFormat
         return bytes;
     }
 
-    /// <summary>The seed binds a block to its place: none can be left out, repeated or moved.</summary>
+    /// <summary>
+    /// Computes the checksum of a block. The hash is seeded with the block number and kind, so that a missing, repeated or
+    /// reordered block is detected.
+    /// </summary>
     public static ulong Sum(BlockKind kind, long number, ReadOnlySpan<byte> content) =>
         XxHash3.HashToUInt64(content, number << 8 | (byte)kind);
 
@@ -97,7 +105,7 @@ internal static class BackupFormat
                 LeaseMs = leaseMs,
             }
             : throw new MalformedBytesException(
-                $"The lease duration of {leaseMs} ms is too long; the max is {Operation.MostLeaseMs} ms."
+                $"The lease duration of {leaseMs} ms exceeds the maximum of {Operation.MostLeaseMs} ms."
             );
     }
 
@@ -132,8 +140,8 @@ internal static class BackupFormat
     private static DateTimeOffset Time(ref ByteReader reader)
     {
         var milliseconds = reader.Signed();
-        return milliseconds is >= 0 and < 253_402_300_800_000 // the year 10000
+        return milliseconds is >= 0 and < 253_402_300_800_000 // The upper bound is the start of the year 10000.
             ? DateTimeOffset.FromUnixTimeMilliseconds(milliseconds)
-            : throw new MalformedBytesException($"The time {milliseconds} is out of range.");
+            : throw new MalformedBytesException($"The timestamp {milliseconds} is out of range.");
     }
 }

@@ -3,15 +3,17 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Reads a backup file and believes nothing that its sums do not confirm.</summary>
+/// <summary>Reads a backup file. The checksum of each block is verified before the block is parsed.</summary>
 internal sealed class BackupReader : IDisposable
 {
     private readonly string _file;
     private readonly FileStream _stream;
     private long _blocks;
 
-    /// <summary>Opens a file and reads whose it is.</summary>
-    /// <exception cref="BackupFileException">It can't be read, is no backup, or is of a newer format.</exception>
+    /// <summary>Opens a backup file and reads its header.</summary>
+    /// <exception cref="BackupFileException">
+    /// The file cannot be read, is not a backup, or has an unsupported format version.
+    /// </exception>
     public BackupReader(string file)
     {
         _file = file;
@@ -21,7 +23,7 @@ internal sealed class BackupReader : IDisposable
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new BackupFileException($"{file} can't be read: {e.Message}", e);
+            throw new BackupFileException($"{file} cannot be read: {e.Message}", e);
         }
         try
         {
@@ -34,7 +36,7 @@ internal sealed class BackupReader : IDisposable
             ReadPreamble();
             var (kind, content) = NextBlock();
             if (kind != BlockKind.Header)
-                throw Damaged("The first block is not its header.");
+                throw Damaged("The first block is not a header block.");
             Header = Parse(content, (ref ByteReader r) => BackupFormat.ReadHeader(ref r));
         }
         catch
@@ -48,14 +50,16 @@ internal sealed class BackupReader : IDisposable
 
     public BackupHeader Header { get; }
 
-    /// <summary>What the file says it holds; null before the last record was read.</summary>
+    /// <summary>Gets the summary stored at the end of the file, or null until all records have been read.</summary>
     public BackupSummary? Summary { get; private set; }
 
-    /// <summary>The part that is read, from 0 to 1.</summary>
+    /// <summary>Gets the fraction of the file that has been read, from 0 to 1.</summary>
     public double Fraction => _stream.Length == 0 ? 1 : (double)_stream.Position / _stream.Length;
 
-    /// <summary>Every record, and at the end a check that they are all there. To be called once.</summary>
-    /// <exception cref="BackupFileException">The file is damaged, or ends too early.</exception>
+    /// <summary>
+    /// Enumerates all records, and then verifies their count and size against the summary. Call this method only once.
+    /// </summary>
+    /// <exception cref="BackupFileException">The file is corrupt or truncated.</exception>
     public IEnumerable<BackupRecord> Records()
     {
         var (records, bytes) = (0L, 0L);
@@ -68,7 +72,7 @@ internal sealed class BackupReader : IDisposable
                 break;
             }
             if (kind != BlockKind.Records)
-                throw Damaged($"A block of kind {(byte)kind} among the records.");
+                throw Damaged($"Expected a records block, but found a block of kind {(byte)kind}.");
             foreach (var record in Parse(content, ReadAll))
             {
                 records++;
@@ -78,10 +82,10 @@ internal sealed class BackupReader : IDisposable
         }
         if (Summary.Records != records || Summary.Bytes != bytes)
         {
-            throw Damaged($"It holds {records} keys of {bytes} bytes and says {Summary.Records} of {Summary.Bytes}.");
+            throw Damaged($"The file contains {records} keys ({bytes} bytes), but its summary lists {Summary.Records} keys ({Summary.Bytes} bytes).");
         }
         if (_stream.Position != _stream.Length)
-            throw Damaged($"{_stream.Length - _stream.Position} bytes follow its end.");
+            throw Damaged($"There are {_stream.Length - _stream.Position} unexpected bytes after the end block.");
     }
 
     public void Dispose() => _stream.Dispose();
@@ -100,7 +104,7 @@ internal sealed class BackupReader : IDisposable
         var read = _stream.ReadAtLeast(preamble, preamble.Length, throwOnEndOfStream: false);
         if (read < preamble.Length || !preamble.AsSpan(0, 8).SequenceEqual(BackupFormat.Magic))
         {
-            throw new BackupFileException($"{_file} is no backup of Firecloud: it does not begin like one.");
+            throw new BackupFileException($"{_file} is not a Firecloud backup, because it does not start with the expected magic bytes.");
         }
         var format = BinaryPrimitives.ReadUInt32LittleEndian(preamble.AsSpan(8));
         if (format is >= BackupFormat.MinFormat and <= BackupFormat.Format)
@@ -117,13 +121,13 @@ internal sealed class BackupReader : IDisposable
         var head = Read(BackupFormat.BlockHeadLength);
         var (kind, length) = ((BlockKind)head[0], BinaryPrimitives.ReadInt32LittleEndian(head.AsSpan(1)));
         if (length is < 0 or > BackupFormat.MaxBlock)
-            throw Damaged($"The block at byte {at} has {length} bytes, at most {BackupFormat.MaxBlock} are possible.");
+            throw Damaged($"The block at byte {at} has a length of {length} bytes, but the maximum is {BackupFormat.MaxBlock}.");
         if (length > _stream.Length - _stream.Position)
             throw EndsEarly();
         var content = Read(length);
         if (BinaryPrimitives.ReadUInt64LittleEndian(head.AsSpan(5)) != BackupFormat.Sum(kind, _blocks++, content))
         {
-            throw Damaged($"The sum of the block at byte {at} does not fit its content.");
+            throw Damaged($"The checksum of the block at byte {at} does not match its content.");
         }
         return (kind, content);
     }
@@ -137,7 +141,7 @@ internal sealed class BackupReader : IDisposable
         }
         catch (IOException e)
         {
-            throw new BackupFileException($"{_file} can't be read: {e.Message}", e);
+            throw new BackupFileException($"{_file} cannot be read: {e.Message}", e);
         }
     }
 
@@ -147,7 +151,7 @@ internal sealed class BackupReader : IDisposable
         {
             var reader = BackupFormat.Reader(content);
             var result = read(ref reader);
-            return reader.AtEnd ? result : throw new MalformedBytesException("Bytes are left over in a block.");
+            return reader.AtEnd ? result : throw new MalformedBytesException("A block has unexpected trailing bytes.");
         }
         catch (MalformedBytesException e)
         {
@@ -156,11 +160,11 @@ internal sealed class BackupReader : IDisposable
     }
 
     private BackupFileException EndsEarly() =>
-        Damaged($"It ends after {_stream.Length} bytes, before its end mark: it was cut short.");
+        Damaged($"The file is truncated: it ends after {_stream.Length} bytes without a complete end block.");
 
     private BackupFileException Damaged(string what, Exception? cause = null)
     {
-        var message = $"{_file} is damaged, nothing of it is used. {what}";
+        var message = $"{_file} is corrupt and cannot be used. {what}";
         return cause is null ? new BackupFileException(message) : new BackupFileException(message, cause);
     }
 }

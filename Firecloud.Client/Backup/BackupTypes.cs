@@ -2,15 +2,16 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>One key of a backup.</summary>
-/// <param name="Key">The key's bytes.</param>
-/// <param name="Value">The value's bytes.</param>
-/// <param name="Version">The version that clients saw.</param>
-/// <param name="ExpiresAt">When the value may be dropped, in milliseconds since 1970; 0 is never.</param>
+/// <summary>A key and its value in a backup.</summary>
+/// <param name="Key">The bytes of the key.</param>
+/// <param name="Value">The bytes of the value.</param>
+/// <param name="Version">The version that the value had in the source cluster.</param>
+/// <param name="ExpiresAt">The expiration time in milliseconds since the Unix epoch, or 0 if the value never expires.</param>
 public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version, long ExpiresAt)
 {
     /// <summary>
-    /// The duration of the sliding expiration or lock lease in milliseconds, or 0 if <see cref="ExpiresAt"/> is a fixed time.
+    /// Gets the duration of the sliding expiration or lock lease in milliseconds, or 0 if <see cref="ExpiresAt"/> is a fixed
+    /// time.
     /// </summary>
     public long LeaseMs { get; init; }
 
@@ -26,12 +27,14 @@ public sealed record BackupRecord(byte[] Key, byte[] Value, EntryVersion Version
     internal Operation ToPut() => Operation.Put(Value).WithExpiryOf(ExpiresAt, LeaseMs);
 }
 
-/// <summary>Whose backup a file is.</summary>
-/// <param name="ClusterId">The cluster's id.</param>
-/// <param name="Begun">When it was begun, by the clock of the machine that took it, UTC.</param>
-/// <param name="Epoch">The cluster's epoch.</param>
-/// <param name="Shards">Its number of shards.</param>
-/// <param name="Members">Its members, host:port, and their votes.</param>
+/// <summary>Identifies the cluster from which a backup was taken.</summary>
+/// <param name="ClusterId">The ID of the source cluster.</param>
+/// <param name="Begun">
+/// The UTC time at which the backup started, according to the clock of the machine that took the backup.
+/// </param>
+/// <param name="Epoch">The configuration epoch of the source cluster.</param>
+/// <param name="Shards">The number of shards of the source cluster.</param>
+/// <param name="Members">The members of the source cluster, each with its address (host:port) and its number of votes.</param>
 public sealed record BackupHeader(
     ulong ClusterId,
     DateTimeOffset Begun,
@@ -40,16 +43,18 @@ public sealed record BackupHeader(
     IReadOnlyList<(string Address, int Votes)> Members
 );
 
-/// <summary>What a backup holds.</summary>
-/// <param name="File">Its path.</param>
-/// <param name="Header">Whose it is.</param>
-/// <param name="Ended">When it was complete, UTC.</param>
-/// <param name="Records">Keys in it.</param>
-/// <param name="Bytes">Bytes of their keys and values together.</param>
-/// <param name="LongestKey">Bytes of the longest key.</param>
-/// <param name="LongestValue">Bytes of the longest value.</param>
-/// <param name="HighestEpoch">No version given before the backup was begun has a higher epoch.</param>
-/// <param name="HighestRound">And none of that epoch has a higher round.</param>
+/// <summary>Describes the contents of a backup file.</summary>
+/// <param name="File">The path of the backup file.</param>
+/// <param name="Header">The header, which identifies the source cluster.</param>
+/// <param name="Ended">The UTC time at which the backup completed.</param>
+/// <param name="Records">The number of keys in the backup.</param>
+/// <param name="Bytes">The total size of all keys and values, in bytes.</param>
+/// <param name="LongestKey">The length of the longest key, in bytes.</param>
+/// <param name="LongestValue">The length of the longest value, in bytes.</param>
+/// <param name="HighestEpoch">An upper bound on the epoch of every version that was assigned before the backup started.</param>
+/// <param name="HighestRound">
+/// An upper bound on the ballot round of every version in the highest epoch that was assigned before the backup started.
+/// </param>
 public sealed record BackupSummary(
     string File,
     BackupHeader Header,
@@ -62,29 +67,29 @@ public sealed record BackupSummary(
     ulong HighestRound
 );
 
-/// <summary>How far it has come.</summary>
-/// <param name="Step">What is being done, for people.</param>
-/// <param name="Fraction">The part of the step that is done, from 0 to 1.</param>
-/// <param name="Records">Keys so far.</param>
-/// <param name="Bytes">Bytes of their keys and values.</param>
+/// <summary>The progress of a backup, verification, restore, export or import.</summary>
+/// <param name="Step">The human-readable name of the current step, such as "backup" or "restore".</param>
+/// <param name="Fraction">The completed fraction of the current step, from 0 to 1.</param>
+/// <param name="Records">The number of keys processed so far.</param>
+/// <param name="Bytes">The total size of the keys and values processed so far, in bytes.</param>
 public readonly record struct BackupProgress(string Step, double Fraction, long Records, long Bytes);
 
-/// <summary>
-/// A file can't be used: it is damaged, no backup, there already, can't be written. The message says which and what to do.
-/// </summary>
+/// <summary>Thrown when a backup file is corrupt, is not a backup, already exists, or cannot be read or written.</summary>
 public sealed class BackupFileException : Exception
 {
-    /// <summary>Creates the exception without a message.</summary>
+    /// <summary>Initializes a new instance of the <see cref="BackupFileException"/> class.</summary>
     public BackupFileException() { }
 
-    /// <summary>Creates the exception.</summary>
-    /// <param name="message">What is wrong, with the path.</param>
+    /// <summary>Initializes a new instance of the <see cref="BackupFileException"/> class with an error message.</summary>
+    /// <param name="message">The message that describes the error, including the path of the file.</param>
     public BackupFileException(string message)
         : base(message) { }
 
-    /// <summary>Creates the exception around another one.</summary>
-    /// <param name="message">What is wrong, with the path.</param>
-    /// <param name="innerException">The cause.</param>
+    /// <summary>
+    /// Initializes a new instance of the <see cref="BackupFileException"/> class with an error message and an inner exception.
+    /// </summary>
+    /// <param name="message">The message that describes the error, including the path of the file.</param>
+    /// <param name="innerException">The exception that caused this exception.</param>
     public BackupFileException(string message, Exception innerException)
         : base(message, innerException) { }
 }

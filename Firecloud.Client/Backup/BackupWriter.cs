@@ -3,7 +3,10 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Writes a backup file: under another name, synced, then renamed. So a file that has its name is whole.</summary>
+/// <summary>
+/// Writes a backup file. The data is written to a temporary file, flushed to disk and then renamed, so a file with the final name
+/// is always complete.
+/// </summary>
 internal sealed class BackupWriter : IDisposable
 {
     private readonly string _target;
@@ -14,9 +17,11 @@ internal sealed class BackupWriter : IDisposable
     private long _blocks;
     private (int Key, int Value) _longest;
 
-    /// <summary>Begins a file.</summary>
-    /// <param name="target">A folder that exists, or a file that does not.</param>
-    /// <exception cref="BackupFileException">The file can't be written there.</exception>
+    /// <summary>Creates the temporary file and writes the preamble.</summary>
+    /// <param name="target">
+    /// An existing directory in which to create the backup, or the path of a file that does not exist yet.
+    /// </param>
+    /// <exception cref="BackupFileException">The target file already exists or cannot be written.</exception>
     public BackupWriter(string target)
     {
         _target = Path.GetFullPath(target);
@@ -31,7 +36,7 @@ internal sealed class BackupWriter : IDisposable
 
     public long Bytes { get; private set; }
 
-    /// <summary>Says whose backup it is; before the first record.</summary>
+    /// <summary>Writes the header block. Call this method before adding the first record.</summary>
     public void Begin(BackupHeader header)
     {
         _header = header;
@@ -48,8 +53,10 @@ internal sealed class BackupWriter : IDisposable
             WriteRecords();
     }
 
-    /// <summary>Ends the file and gives it its name.</summary>
-    /// <exception cref="BackupFileException">The disk is full, or a file of that name is there by now.</exception>
+    /// <summary>Writes the remaining records and the end block, and renames the file to its final name.</summary>
+    /// <exception cref="BackupFileException">
+    /// The disk is full, or a file with the final name was created in the meantime.
+    /// </exception>
     public BackupSummary Complete(DateTimeOffset ended, Firecloud.Protocol.Ballot highest)
     {
         var path = _isFolder ? Path.Combine(_target, NameOf(_header!)) : _target;
@@ -71,7 +78,7 @@ internal sealed class BackupWriter : IDisposable
         return summary;
     }
 
-    /// <summary>Leaves nothing of a file that was not completed.</summary>
+    /// <summary>Closes the file, and deletes it if the backup was not completed.</summary>
     public void Dispose() => _file.Dispose();
 
     private static string NameOf(BackupHeader header) =>
@@ -101,7 +108,7 @@ internal sealed class BackupWriter : IDisposable
         }
         catch (IOException e)
         {
-            throw new BackupFileException($"{_target} can't be written: {e.Message}", e);
+            throw new BackupFileException($"{_target} cannot be written: {e.Message}", e);
         }
     }
 }

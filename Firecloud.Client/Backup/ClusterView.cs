@@ -4,9 +4,9 @@ using Firecloud.Transport;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>What a backup needs to know of a cluster.</summary>
-/// <param name="Configuration">Members, votes, shards.</param>
-/// <param name="Limits">Longest key and value.</param>
+/// <summary>The cluster configuration and size limits that backup and restore operations need.</summary>
+/// <param name="Configuration">The cluster's members, votes and shard count.</param>
+/// <param name="Limits">The maximum key and value sizes.</param>
 internal sealed record ClusterView(Configuration Configuration, SizeLimits Limits)
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(5);
@@ -48,8 +48,10 @@ internal sealed record ClusterView(Configuration Configuration, SizeLimits Limit
             ? new ClusterView(configuration, new SizeLimits(reply.MaxKey, reply.MaxValue))
             : null;
 
-    /// <summary>Members, votes and shards as a node told them.</summary>
-    /// <returns>Null for what can't be: it is not from a node of ours.</returns>
+    /// <summary>Converts a node's configuration response to a <see cref="Configuration"/>.</summary>
+    /// <returns>
+    /// The configuration, or null if the response contains an invalid member address or an invalid configuration.
+    /// </returns>
     public static Configuration? ConfigurationOf(ConfigurationReply reply)
     {
         var members = new List<Member>();

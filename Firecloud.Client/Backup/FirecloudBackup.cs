@@ -1,26 +1,30 @@
-// FirecloudBackup.cs - backup and restore of a running cluster. What they guarantee and why: docs/runbook.md, Backup and restore.
+// For the guarantees of backup and restore, see "Backup and restore" in docs/runbook.md.
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Saves all keys of a running cluster to a file, and puts them into another one.</summary>
+/// <summary>Backs up all keys of a running cluster to a file, and restores a backup to a cluster.</summary>
 /// <remarks>
-/// Nodes answer only clients that have the members' secret, where there is one. Clients go on reading and writing meanwhile.
+/// If the cluster uses secrets, the client must be configured with the members' secret. Other clients can continue to read and
+/// write during a backup or restore.
 /// </remarks>
 public static class FirecloudBackup
 {
     /// <summary>
-    /// Saves all keys to a file. For each key the file has what a get of it would have returned at some moment between the call
-    /// and its end: every write and every delete that was done before the call is in it. It is no picture of one moment over
-    /// several keys.
+    /// Saves all keys to a backup file. For each key, the file contains the value that a read would have returned at some point
+    /// during the call. The backup therefore reflects every write and delete that completed before the call, but it is not a
+    /// point-in-time snapshot across keys.
     /// </summary>
-    /// <param name="client">A client of the cluster.</param>
-    /// <param name="target">A folder that exists: the file is named by cluster id and time; or a file that does not.</param>
-    /// <param name="progress">Told about ten times per second.</param>
-    /// <param name="cancellationToken">Gives up; no file is left.</param>
-    /// <exception cref="BackupFileException">The file can't be written.</exception>
-    /// <exception cref="FirecloudException">Too few members answer; no file is left.</exception>
-    /// <exception cref="OperationCanceledException">It was cancelled.</exception>
+    /// <param name="client">A client that is connected to the cluster to back up.</param>
+    /// <param name="target">
+    /// The path of a file that does not exist yet, or an existing directory. In a directory, the file name is generated from the
+    /// cluster ID and the current time.
+    /// </param>
+    /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
+    /// <param name="cancellationToken">A token that cancels the backup. A cancelled backup leaves no file behind.</param>
+    /// <exception cref="BackupFileException">The backup file already exists or cannot be written.</exception>
+    /// <exception cref="FirecloudException">No quorum of members responded. No file is left behind.</exception>
+    /// <exception cref="OperationCanceledException">The backup was cancelled.</exception>
     public static async Task<BackupSummary> BackupAsync(
         FirecloudClient client,
         string target,
@@ -47,7 +51,7 @@ public static class FirecloudBackup
         report.End("backup", writer.Records, writer.Bytes);
         return summary;
 
-        // The cluster's id is known once a member has answered.
+        // The header is written lazily, because the cluster ID is known only after a member has returned the first page.
         void Begin()
         {
             hasBegun = true;
@@ -57,12 +61,12 @@ public static class FirecloudBackup
         }
     }
 
-    /// <summary>Reads a backup from its beginning to its end and checks every sum.</summary>
-    /// <param name="file">The file.</param>
-    /// <param name="progress">Told about ten times per second.</param>
-    /// <param name="cancellationToken">Gives up.</param>
-    /// <exception cref="BackupFileException">It can't be read, is no backup, is damaged or was cut short.</exception>
-    /// <exception cref="OperationCanceledException">It was cancelled.</exception>
+    /// <summary>Reads an entire backup file, verifies all checksums, and returns a summary of the contents.</summary>
+    /// <param name="file">The path of the backup file.</param>
+    /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
+    /// <param name="cancellationToken">A token that cancels the verification.</param>
+    /// <exception cref="BackupFileException">The file cannot be read, is not a backup, is corrupt or is truncated.</exception>
+    /// <exception cref="OperationCanceledException">The verification was cancelled.</exception>
     public static BackupSummary Verify(
         string file,
         IProgress<BackupProgress>? progress = null,
@@ -84,21 +88,29 @@ public static class FirecloudBackup
     }
 
     /// <summary>
-    /// Writes all keys of a backup to a running cluster, by ordinary puts. The cluster may have other members, votes and shards.
-    /// The restore first raises the epoch, so that new versions and fencing tokens are higher than all that the old cluster
-    /// issued, even after the backup was taken. See "Fencing tokens after data loss" in docs/runbook.md for the limits of this
-    /// guarantee.
+    /// Writes all keys of a backup to a running cluster, using ordinary puts. The target cluster may have different members,
+    /// votes and shards than the source cluster. The restore first raises the cluster's epoch, so that new versions and fencing
+    /// tokens are higher than all that the source cluster issued, even after the backup was taken. See "Fencing tokens after data
+    /// loss" in docs/runbook.md for the limits of this guarantee.
     /// </summary>
-    /// <param name="client">A client of the cluster.</param>
-    /// <param name="file">The backup; it is checked before anything is written.</param>
-    /// <param name="force">Also into a cluster that holds keys: those of the same name are overwritten, others stay.</param>
-    /// <param name="ignoreVersions">Keeps the epoch, so new versions and fencing tokens may be lower than the old ones.</param>
-    /// <param name="progress">Told about ten times per second.</param>
-    /// <param name="cancellationToken">Gives up; some keys may have been written.</param>
-    /// <exception cref="BackupFileException">The file can't be used; nothing was written.</exception>
-    /// <exception cref="FirecloudException">The cluster holds keys or can't hold these, or too few members answer;
-    /// <see cref="FirecloudException.MayHaveHappened"/> tells whether some keys may have been written.</exception>
-    /// <exception cref="OperationCanceledException">It was cancelled.</exception>
+    /// <param name="client">A client that is connected to the target cluster.</param>
+    /// <param name="file">The path of the backup file. The file is verified before anything is written.</param>
+    /// <param name="force">
+    /// True to allow restoring into a cluster that already contains keys. Keys that are in the backup are overwritten, and all
+    /// other keys are kept.
+    /// </param>
+    /// <param name="ignoreVersions">
+    /// True to leave the cluster's epoch unchanged. New versions and fencing tokens may then be lower than those of the source
+    /// cluster.
+    /// </param>
+    /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
+    /// <param name="cancellationToken">A token that cancels the restore. Some keys may already have been written.</param>
+    /// <exception cref="BackupFileException">The backup file failed verification. Nothing was written.</exception>
+    /// <exception cref="FirecloudException">
+    /// The cluster is not empty, its size limits are too low for the backup, or no quorum of members responded.
+    /// <see cref="FirecloudException.MayHaveHappened"/> indicates whether some keys may have been written.
+    /// </exception>
+    /// <exception cref="OperationCanceledException">The restore was cancelled.</exception>
     public static async Task<BackupSummary> RestoreAsync(
         FirecloudClient client,
         string file,
@@ -114,7 +126,7 @@ public static class FirecloudBackup
         if (!force && await CountAsync(client, cluster, most: 1, cancellationToken).ConfigureAwait(false) > 0)
         {
             throw new FirecloudException(
-                "The cluster holds keys; nothing was written. Restore into an empty one, or say that it may overwrite (--force)."
+                "The cluster already contains keys, so nothing was written. Restore into an empty cluster, or use --force to overwrite existing keys."
             );
         }
         if (!ignoreVersions)
@@ -144,7 +156,8 @@ public static class FirecloudBackup
     )
     {
         var cluster = await ClusterView.AskAsync(client, cancellationToken).ConfigureAwait(false);
-        var lasting = 0L; // others may be gone by now
+        // Only keys without an expiration are counted, because the other keys may expire before the final check.
+        var lasting = 0L;
         using (var reader = new BackupReader(file))
         {
             var puts = new PutPipeline(client, summary.LongestValue, cancellationToken);
@@ -162,13 +175,13 @@ public static class FirecloudBackup
         return held >= lasting
             ? summary
             : throw new FirecloudException(
-                $"{lasting} keys that don't expire were written, but the cluster holds {held}. Somebody deletes keys meanwhile, or this is a bug: please "
-                    + "report it.",
+                $"The restore wrote {lasting} keys without an expiration, but the cluster contains only {held} keys. "
+                    + "If no other client deleted keys during the restore, please report this as a bug.",
                 mayHaveHappened: true
             );
     }
 
-    // As the file has it.
+    // Returns the current time truncated to milliseconds, which is the precision of the backup format.
     private static DateTimeOffset Now(FirecloudClient client) => DateTimeOffset.FromUnixTimeMilliseconds(client.Time.UnixMs());
 
     private static void Check(BackupSummary summary, ClusterView cluster)
@@ -177,8 +190,8 @@ public static class FirecloudBackup
         if (summary.LongestKey > limits.Key || summary.LongestValue > limits.Value)
         {
             throw new FirecloudException(
-                $"The longest key of the backup has {summary.LongestKey} bytes, its longest value {summary.LongestValue}; the cluster allows "
-                    + $"{limits.Key} and {limits.Value} (firecloud.limits). Nothing was written; raise the limits on every node."
+                $"The backup contains keys of up to {summary.LongestKey} bytes and values of up to {summary.LongestValue} bytes, but the cluster's limits are "
+                    + $"{limits.Key} and {limits.Value} bytes. Nothing was written. Raise firecloud.limits on every node."
             );
         }
     }

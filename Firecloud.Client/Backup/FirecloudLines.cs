@@ -1,4 +1,3 @@
-// FirecloudLines.cs - export and import: one JSON object per line, for people and other programs.
 using System.Runtime.InteropServices;
 using System.Text;
 using System.Text.Encodings.Web;
@@ -8,7 +7,7 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Writes all keys as JSON lines, and puts keys from such lines.</summary>
+/// <summary>Exports and imports keys in the JSON Lines format, which has one JSON object per line.</summary>
 public static class FirecloudLines
 {
     private const string ExpiryName = "expiresAtMs";
@@ -17,18 +16,21 @@ public static class FirecloudLines
     private static readonly JsonWriterOptions Readable = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
     /// <summary>
-    /// Writes one line per key: {"key":…,"value":…,"version":…}, in no particular order; "keyBase64" and "valueBase64" where the
-    /// bytes are not UTF-8 text, and "expiresAtMs" (since 1970, UTC) where the value expires. For each key what a get would have
-    /// returned at some moment between the call and its end. A key with a sliding expiration or a lease also has "leaseMs", which
-    /// is the duration in milliseconds.
+    /// Exports all keys in no particular order, one line per key: {"key":…,"value":…,"version":…}. Each line contains the value
+    /// that a read would have returned at some point during the call.   Keys and values that are not valid UTF-8 are written as
+    /// "keyBase64" and "valueBase64". A value that expires also has "expiresAtMs", in milliseconds since the Unix epoch. A key
+    /// with a sliding expiration or a lease also has "leaseMs", which is the duration in milliseconds.
     /// </summary>
-    /// <param name="client">A client of the cluster, with the members' secret where there is one.</param>
-    /// <param name="output">Where the lines go; not closed.</param>
-    /// <param name="progress">Told about ten times per second.</param>
-    /// <param name="cancellationToken">Gives up.</param>
-    /// <returns>How many keys were written.</returns>
-    /// <exception cref="FirecloudException">Too few members answer.</exception>
-    /// <exception cref="IOException">The output can't be written.</exception>
+    /// <param name="client">
+    /// A client that is connected to the cluster. If the cluster uses secrets, the client must be configured with the members'
+    /// secret.
+    /// </param>
+    /// <param name="output">The stream to which the lines are written. The stream is left open.</param>
+    /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
+    /// <param name="cancellationToken">A token that cancels the export.</param>
+    /// <returns>The number of keys that were exported.</returns>
+    /// <exception cref="FirecloudException">No quorum of members responded.</exception>
+    /// <exception cref="IOException">Writing to the output stream failed.</exception>
     public static async Task<long> ExportAsync(
         FirecloudClient client,
         Stream output,
@@ -56,17 +58,26 @@ public static class FirecloudLines
     }
 
     /// <summary>
-    /// Writes the record of every line. If a key occurs twice, the last line wins. If lines have versions, the import first
-    /// raises the epoch as <see cref="FirecloudBackup.RestoreAsync"/> does, which requires the members' secret.
+    /// Imports keys from JSON lines. If a key occurs more than once, the last line wins. If the lines have versions, the import
+    /// first raises the cluster's epoch as <see cref="FirecloudBackup.RestoreAsync"/> does, which requires the members' secret.
     /// </summary>
-    /// <param name="client">A client of the cluster.</param>
-    /// <param name="input">The lines, UTF-8. Where it can seek, all of it is checked before anything is written.</param>
-    /// <param name="ignoreVersions">Keeps the epoch, so new versions and fencing tokens may be lower than the old ones.</param>
-    /// <param name="progress">Told about ten times per second.</param>
-    /// <param name="cancellationToken">Gives up; some keys may have been written.</param>
-    /// <returns>How many lines were put.</returns>
-    /// <exception cref="ImportLineException">A line can't be used: its number and why.</exception>
-    /// <exception cref="FirecloudException">Puts were not done.</exception>
+    /// <param name="client">A client that is connected to the target cluster.</param>
+    /// <param name="input">
+    /// The stream of UTF-8 encoded lines. If the stream is seekable, all lines are validated before anything is written.
+    /// </param>
+    /// <param name="ignoreVersions">
+    /// True to leave the cluster's epoch unchanged. New versions and fencing tokens may then be lower than those of the source
+    /// cluster.
+    /// </param>
+    /// <param name="progress">An optional receiver of progress updates, which are reported about ten times per second.</param>
+    /// <param name="cancellationToken">A token that cancels the import. Some keys may already have been written.</param>
+    /// <returns>The number of lines that were imported.</returns>
+    /// <exception cref="ImportLineException">
+    /// A line is invalid. The exception contains the line number and the reason.
+    /// </exception>
+    /// <exception cref="FirecloudException">
+    /// The cluster is unreachable, a key could not be written, or reading the input failed.
+    /// </exception>
     public static async Task<long> ImportAsync(
         FirecloudClient client,
         Stream input,
@@ -108,7 +119,8 @@ public static class FirecloudLines
         }
         catch (ImportLineException)
         {
-            await puts.CompleteAsync().ConfigureAwait(false); // the lines before it count
+            // Finish writing the valid lines that precede the invalid line.
+            await puts.CompleteAsync().ConfigureAwait(false);
             throw;
         }
         catch (FirecloudException e) when (hasWritten && !e.MayHaveHappened)
@@ -141,15 +153,15 @@ public static class FirecloudLines
         line.WriteByte((byte)'\n');
     }
 
-    /// <summary>The key and value of a line.</summary>
-    /// <exception cref="ImportLineException">It can't be used.</exception>
+    /// <summary>Parses one JSON line into a record.</summary>
+    /// <exception cref="ImportLineException">The line is invalid.</exception>
     internal static BackupRecord Read(ReadOnlyMemory<byte> line, long number)
     {
         try
         {
             using var json = JsonDocument.Parse(line);
             if (json.RootElement.ValueKind != JsonValueKind.Object)
-                throw new ImportLineException(number, "It is not a JSON object.");
+                throw new ImportLineException(number, "The line is not a JSON object.");
             byte[]? key = null,
                 value = null;
             var (version, expiresAt, leaseMs) = (EntryVersion.None, 0L, 0L);
@@ -175,14 +187,14 @@ public static class FirecloudLines
                     default:
                         throw new ImportLineException(
                             number,
-                            $"\"{property.Name}\" is not known; the fields are key, keyBase64, value, valueBase64, version, "
+                            $"The field \"{property.Name}\" is not known. The valid fields are key, keyBase64, value, valueBase64, version, "
                                 + $"{ExpiryName} and {LeaseName}."
                         );
                 }
             }
             return new BackupRecord(
-                key ?? throw new ImportLineException(number, "It has no key."),
-                value ?? throw new ImportLineException(number, "It has no value."),
+                key ?? throw new ImportLineException(number, "The line has no key. Add a \"key\" or \"keyBase64\" field."),
+                value ?? throw new ImportLineException(number, "The line has no value. Add a \"value\" or \"valueBase64\" field."),
                 version,
                 expiresAt
             )
@@ -192,7 +204,7 @@ public static class FirecloudLines
         }
         catch (JsonException e)
         {
-            throw new ImportLineException(number, $"It is not JSON: {e.Message}");
+            throw new ImportLineException(number, $"The line is not valid JSON: {e.Message}");
         }
     }
 
@@ -202,11 +214,11 @@ public static class FirecloudLines
         [System.Runtime.CompilerServices.EnumeratorCancellation] CancellationToken cancellationToken
     )
     {
-        // Escaped, a byte takes at most six.
+        // JSON escaping expands one byte to at most six characters, which bounds the length of a valid line.
         var lines = new LineReader(input, 6 * (cluster.Limits.Key + cluster.Limits.Value) + 4096);
         while (await lines.NextAsync(cancellationToken).ConfigureAwait(false) is { } line)
         {
-            // Editors of Windows begin a file with a mark of its encoding.
+            // Skip the UTF-8 byte order mark that some Windows editors write at the start of a file.
             var text = lines.Number == 1 && line.Span.StartsWith("\uFEFF"u8) ? line["\uFEFF"u8.Length..] : line;
             if (IsBlank(text.Span))
                 continue;
@@ -220,23 +232,23 @@ public static class FirecloudLines
     private static long Expiry(JsonElement value, long number) =>
         value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var time) && time > 0
             ? time
-            : throw new ImportLineException(number, $"\"{ExpiryName}\" is no time; give milliseconds since 1970, 1 or more.");
+            : throw new ImportLineException(number, $"\"{ExpiryName}\" is not a valid time. Specify a positive number of milliseconds since the Unix epoch.");
 
     private static long ReadLease(JsonElement value, long number) =>
         value.ValueKind == JsonValueKind.Number && value.TryGetInt64(out var ms) && ms is > 0 and <= Operation.MostLeaseMs
             ? ms
-            : throw new ImportLineException(number, $"\"{LeaseName}\" is not a duration; give 1 to {Operation.MostLeaseMs} ms.");
+            : throw new ImportLineException(number, $"\"{LeaseName}\" is not a duration between 1 and {Operation.MostLeaseMs} ms.");
 
     // Parse the raw JSON text instead of calling GetString, which throws on invalid Unicode. No unescaping is needed, because a
     // valid version contains no escape sequences.
     private static EntryVersion ReadVersion(JsonElement value, long number) =>
         EntryVersion.TryParse(Encoding.UTF8.GetString(JsonMarshal.GetRawUtf8Value(value).Trim((byte)'"')), out var version)
             ? version
-            : throw new ImportLineException(number, "\"version\" is not a version such as 1.4.0.9f3c.17; correct or remove it.");
+            : throw new ImportLineException(number, "\"version\" is not a version such as 1.4.0.9f3c.17. Correct or remove the field.");
 
     private static string? Wrong(BackupRecord record, ClusterView cluster) =>
         record.Key.Length == 0
-            ? "The key is empty; a key has at least one byte."
+            ? "The key is empty. A key must have at least one byte."
             : cluster.Limits.Violation(new Key(record.Key), record.Value.Length);
 
     private static bool IsBlank(ReadOnlySpan<byte> line) => line.Trim(" \t\r"u8).IsEmpty;
@@ -252,14 +264,14 @@ public static class FirecloudLines
     private static byte[] Once(byte[]? before, JsonProperty property, long number)
     {
         if (before is not null)
-            throw new ImportLineException(number, $"\"{property.Name}\" is there twice.");
+            throw new ImportLineException(number, $"The field \"{property.Name}\" is specified more than once.");
         if (property.Value.ValueKind != JsonValueKind.String)
-            throw new ImportLineException(number, $"\"{property.Name}\" is not a text.");
+            throw new ImportLineException(number, $"The field \"{property.Name}\" is not a string.");
         if (property.Name.EndsWith("Base64", StringComparison.Ordinal))
         {
             return property.Value.TryGetBytesFromBase64(out var bytes)
                 ? bytes
-                : throw new ImportLineException(number, $"\"{property.Name}\" is not base64.");
+                : throw new ImportLineException(number, $"The field \"{property.Name}\" is not valid Base64.");
         }
         try
         {
@@ -267,16 +279,16 @@ public static class FirecloudLines
         }
         catch (InvalidOperationException)
         {
-            throw new ImportLineException(number, $"\"{property.Name}\" is not valid text: half a surrogate pair, or not UTF-8.");
+            throw new ImportLineException(number, $"The field \"{property.Name}\" is not valid text, because it contains an unpaired surrogate or invalid UTF-8.");
         }
     }
 }
 
-/// <summary>A line of an import can't be used.</summary>
-/// <param name="line">Its number, from 1.</param>
-/// <param name="why">What is wrong with it.</param>
+/// <summary>Thrown when a line of an import is invalid.</summary>
+/// <param name="line">The one-based number of the invalid line.</param>
+/// <param name="why">The reason why the line is invalid.</param>
 public sealed class ImportLineException(long line, string why) : Exception($"Line {line}: {why}")
 {
-    /// <summary>Its number, from 1.</summary>
+    /// <summary>Gets the one-based number of the invalid line.</summary>
     public long Line { get; } = line;
 }

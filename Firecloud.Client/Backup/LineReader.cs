@@ -1,6 +1,6 @@
 namespace Firecloud.Client.Backup;
 
-/// <summary>Lines of a stream, each at most so long.</summary>
+/// <summary>Reads lines from a stream and enforces a maximum line length.</summary>
 internal sealed class LineReader(Stream input, int longest)
 {
     private byte[] _buffer = new byte[1 << 16];
@@ -8,11 +8,14 @@ internal sealed class LineReader(Stream input, int longest)
     private int _end;
     private bool _atEnd;
 
-    /// <summary>The number of the last line, from 1.</summary>
+    /// <summary>Gets the one-based number of the line that was read last.</summary>
     public long Number { get; private set; }
 
-    /// <summary>The next line without its end, valid until the next call; null at the end.</summary>
-    /// <exception cref="ImportLineException">It is too long.</exception>
+    /// <summary>
+    /// Returns the next line without its line feed, or null at the end of the stream. The returned memory is valid only until the
+    /// next call.
+    /// </summary>
+    /// <exception cref="ImportLineException">The line exceeds the maximum length.</exception>
     public async ValueTask<ReadOnlyMemory<byte>?> NextAsync(CancellationToken cancellationToken)
     {
         var searched = 0;
@@ -23,7 +26,7 @@ internal sealed class LineReader(Stream input, int longest)
             if (length > longest)
                 throw new ImportLineException(
                     Number + 1,
-                    $"It has more than {longest} bytes; no key and value of this cluster are that long."
+                    $"The line has more than {longest} bytes, which exceeds the key and value size limits of this cluster."
                 );
             if (found >= 0 || (_atEnd && length > 0))
             {

@@ -2,7 +2,7 @@ using System.Diagnostics;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Passes progress on, about ten times per second.</summary>
+/// <summary>Forwards progress updates at most ten times per second.</summary>
 internal sealed class Pace(IProgress<BackupProgress>? progress)
 {
     private readonly Stopwatch _clock = Stopwatch.StartNew();

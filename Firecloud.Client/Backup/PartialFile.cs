@@ -1,7 +1,8 @@
 namespace Firecloud.Client.Backup;
 
 /// <summary>
-/// A file that gets its name when it is whole. Until then it is called firecloud-….partial, in the same folder.
+/// A temporary file named <c>firecloud-*.partial</c> in the target directory, which is renamed to its final name when it is
+/// complete.
 /// </summary>
 internal sealed class PartialFile : IDisposable
 {
@@ -10,9 +11,9 @@ internal sealed class PartialFile : IDisposable
 
     private readonly string _path;
 
-    /// <summary>Begins a file, and deletes what killed processes left in the folder.</summary>
-    /// <param name="folder">Where; it exists.</param>
-    /// <exception cref="BackupFileException">It can't be written there.</exception>
+    /// <summary>Creates the temporary file, and deletes temporary files that killed processes left in the directory.</summary>
+    /// <param name="folder">The existing directory in which to create the file.</param>
+    /// <exception cref="BackupFileException">The file cannot be created in the directory.</exception>
     public PartialFile(string folder)
     {
         _path = Path.Combine(folder, Pattern.Replace("*", Path.GetRandomFileName(), StringComparison.Ordinal));
@@ -23,7 +24,7 @@ internal sealed class PartialFile : IDisposable
             Share = FileShare.None,
             BufferSize = 1 << 16,
         };
-        // It holds everything that the cluster holds.
+        // Restrict access to the current user, because a backup contains all data of the cluster.
         if (!OperatingSystem.IsWindows())
             options.UnixCreateMode = UnixFileMode.UserRead | UnixFileMode.UserWrite;
         try
@@ -34,7 +35,7 @@ internal sealed class PartialFile : IDisposable
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
             throw new BackupFileException(
-                $"{folder} can't be written: {e.Message} Name an existing folder that you may write to.",
+                $"The directory {folder} cannot be written: {e.Message} Specify an existing directory for which you have write permission.",
                 e
             );
         }
@@ -42,8 +43,10 @@ internal sealed class PartialFile : IDisposable
 
     public FileStream Stream { get; }
 
-    /// <summary>Syncs it and gives it its name.</summary>
-    /// <exception cref="BackupFileException">The disk is full, or a file of that name is there by now.</exception>
+    /// <summary>Flushes the file to disk and renames it to its final name.</summary>
+    /// <exception cref="BackupFileException">
+    /// The disk is full, or a file with the final name was created in the meantime.
+    /// </exception>
     public void Complete(string path)
     {
         try
@@ -56,11 +59,11 @@ internal sealed class PartialFile : IDisposable
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new BackupFileException($"{path} can't be written: {e.Message}", e);
+            throw new BackupFileException($"{path} cannot be written: {e.Message}", e);
         }
     }
 
-    /// <summary>Leaves nothing of a file that was not completed.</summary>
+    /// <summary>Closes the temporary file, and deletes it if it was not completed.</summary>
     public void Dispose()
     {
         try
@@ -69,15 +72,17 @@ internal sealed class PartialFile : IDisposable
         }
         catch (IOException)
         {
-            // The disk that failed the file fails its last bytes too.
+            // Flushing the buffer fails if an earlier write already failed. The error is ignored because the file is deleted
+            // next.
         }
-        File.Delete(_path); // nothing, where it has got its name
+        File.Delete(_path); // This call has no effect if the file was already renamed.
     }
 
-    /// <summary>The error for a name that is taken.</summary>
-    public static BackupFileException Exists(string path) => new($"{path} is there already. Name another file.");
+    /// <summary>Creates the exception for a target file that already exists.</summary>
+    public static BackupFileException Exists(string path) => new($"{path} already exists. Specify a different file name.");
 
-    // Whoever writes one holds its lock, and is never silent for so long.
+    // A temporary file is abandoned if it has not been modified for 10 minutes and no process holds its lock. An active writer
+    // holds the lock and writes more often than that.
     private static void DeleteAbandoned(string folder)
     {
         foreach (var path in Directory.GetFiles(folder, Pattern))
@@ -92,7 +97,7 @@ internal sealed class PartialFile : IDisposable
             }
             catch (Exception e) when (e is IOException or UnauthorizedAccessException)
             {
-                // In use, or another user's.
+                // Skip the file, because it is in use or belongs to another user.
             }
         }
     }

@@ -4,11 +4,14 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Puts many keys, some at a time; of one key in the order given. What can't be done at once is tried again.</summary>
+/// <summary>
+/// Writes many keys with bounded concurrency and retries failed puts. Puts of the same key are applied in the order in which they
+/// were added.
+/// </summary>
 internal sealed class PutPipeline : IAsyncDisposable
 {
     private const int MostLanes = 128;
-    private const int MostBytes = 32 << 20; // under way at one time
+    private const int MostBytes = 32 << 20; // The maximum total size of the values in flight.
     private static readonly TimeSpan OneTry = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(200);
 
@@ -20,10 +23,12 @@ internal sealed class PutPipeline : IAsyncDisposable
     private long _done;
     private long _bytes;
 
-    /// <summary>Starts it.</summary>
-    /// <param name="client">A client of the cluster.</param>
-    /// <param name="longest">Bytes of the longest value to come.</param>
-    /// <param name="cancellationToken">Ends it.</param>
+    /// <summary>Creates the pipeline and starts its workers.</summary>
+    /// <param name="client">A client that is connected to the target cluster.</param>
+    /// <param name="longest">
+    /// The length in bytes of the longest value that will be added, which determines the number of workers.
+    /// </param>
+    /// <param name="cancellationToken">A token that stops the workers.</param>
     public PutPipeline(FirecloudClient client, int longest, CancellationToken cancellationToken)
     {
         _client = client;
@@ -33,16 +38,16 @@ internal sealed class PutPipeline : IAsyncDisposable
         _workers = [.. _lanes.Select(WorkAsync)];
     }
 
-    /// <summary>How long one put is tried again.</summary>
+    /// <summary>Gets the time for which a failing put is retried.</summary>
     public TimeSpan Patience { get; init; } = TimeSpan.FromSeconds(60);
 
-    /// <summary>Puts that are done.</summary>
+    /// <summary>Gets the number of completed puts.</summary>
     public long Done => Interlocked.Read(ref _done);
 
-    /// <summary>Bytes of their keys and values.</summary>
+    /// <summary>Gets the total size of the keys and values of the completed puts, in bytes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Takes a put, when there is room for it.</summary>
+    /// <summary>Queues a put, and waits if the queue of the key's worker is full.</summary>
     public async ValueTask AddAsync(BackupRecord record)
     {
         var lane = _lanes[(new Key(record.Key).GetHashCode() & int.MaxValue) % _lanes.Length];
@@ -56,7 +61,7 @@ internal sealed class PutPipeline : IAsyncDisposable
         }
     }
 
-    /// <summary>Waits until every put is done.</summary>
+    /// <summary>Waits until all queued puts have completed, and throws if any put failed.</summary>
     public async Task CompleteAsync()
     {
         foreach (var lane in _lanes)
@@ -91,7 +96,8 @@ internal sealed class PutPipeline : IAsyncDisposable
         }
     }
 
-    // Doing it twice does no harm: nobody else writes what is restored, and an import's last line of a key wins in any case.
+    // Retrying after an unknown outcome is safe, because no other client is expected to write the restored keys, and the last
+    // line of a key in an import wins in any case.
     private async Task PutAsync(BackupRecord record)
     {
         var clock = Stopwatch.StartNew();

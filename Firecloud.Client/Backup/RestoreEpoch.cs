@@ -5,8 +5,8 @@ using Firecloud.Protocol.Wire;
 namespace Firecloud.Client.Backup;
 
 /// <summary>
-/// Raises the epoch of a cluster during one restore or import, so that its versions and fencing tokens are higher than those of
-/// the cluster that the data came from (protocol.md section 9, "Epoch jumps").
+/// Raises the epoch of a cluster during a restore or import, so that new versions and fencing tokens are higher than those of the
+/// cluster that the data came from. See "Epoch jumps" in docs/protocol.md.
 /// </summary>
 /// <param name="client">A client of the target cluster.</param>
 /// <param name="limits">The size limits of the target cluster.</param>
@@ -38,7 +38,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         {
             throw Failure(
                 target,
-                $"The max is {Epochs.MaxRestored}. The data has epoch {savedEpoch} and the clock shows {_startedAt:u}."
+                $"The maximum epoch is {Epochs.MaxRestored}. The data has epoch {savedEpoch}, and the local clock shows {_startedAt:u}."
             );
         }
         try
@@ -60,7 +60,7 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
 
     private static FirecloudException Failure(long epoch, string? reason) =>
         new(
-            $"The epoch could not be raised to {epoch}, which keeps fencing tokens increasing. {reason} "
+            $"The epoch could not be raised to {epoch}, which is required to keep fencing tokens increasing. {reason} "
                 + "If no client relies on tokens or versions of the old cluster, use --ignore-versions."
         );
 
@@ -94,9 +94,9 @@ internal sealed class RestoreEpoch(FirecloudClient client, SizeLimits limits, Da
         }
     }
 
-    // Waits until a quorum has adopted the new epoch, by completing a write whose floor is in that epoch. A write always gets a
-    // version above its floor (protocol.md section 6, rule 2), so its completion proves that a quorum has adopted the epoch. From
-    // then on, no shard can choose a version of an earlier epoch.
+    // Waits until a quorum has adopted the new epoch, by completing a write whose floor (a lower bound on its version) is in that
+    // epoch. A write always gets a version above its floor (see the retry ballot rule in docs/protocol.md), so its completion
+    // proves that a quorum has adopted the epoch. From then on, no shard can choose a version of an earlier epoch.
     private async Task WaitForQuorumAsync(uint epoch, CancellationToken cancellationToken)
     {
         var floor = new EntryVersion(new Ballot(epoch, 0, 0, 0), 0);

@@ -1,8 +1,13 @@
-// ScanReader.cs - drives a Scan: asks every member for page after page, and gets what the pages leave open.
+// Runs a Scan by requesting successive pages from every member. Keys whose value the pages do not determine are read with an
+// ordinary get.
 //
-// MEMORY   two pages per member, and MaxGets values.
-// FAILURE  a member that does not answer is left out while the others are a quorum, and asked again when they are not.
-// CHANGES  pages are of one epoch. When the members change, the rest is read from the new ones: each key is read by itself.
+// Memory use is bounded by two pages per member plus the values of MaxConcurrentGets keys.
+//
+// A member that does not respond is excluded as long as the remaining members form a quorum. If they do not, the excluded members
+// are retried.
+//
+// All pages of a Scan belong to one epoch. If the membership changes, the remaining keys are read from the new members, which is
+// correct because each key is read independently.
 using System.Diagnostics;
 using System.Runtime.CompilerServices;
 using Firecloud.Protocol;
@@ -11,10 +16,10 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Client.Backup;
 
-/// <summary>Reads every key of a running cluster, each as it was at some moment meanwhile.</summary>
-/// <param name="client">A client of the cluster.</param>
-/// <param name="cluster">The cluster.</param>
-/// <param name="withValues">False: versions are enough.</param>
+/// <summary>Reads all keys of a running cluster. Each key has the value that it had at some point during the scan.</summary>
+/// <param name="client">A client that is connected to the cluster.</param>
+/// <param name="cluster">The cluster configuration at the start of the scan.</param>
+/// <param name="withValues">True to read values; false if only keys and versions are needed.</param>
 internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bool withValues)
 {
     private const int Batch = 256;
@@ -32,25 +37,26 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
     private int _valuesFrom = -1;
     private Ballot _highestGot;
 
-    /// <summary>How long it waits for a quorum that is lost.</summary>
+    /// <summary>Gets the time for which the scan retries when no quorum is available.</summary>
     public TimeSpan Patience { get; init; } = TimeSpan.FromSeconds(30);
 
-    /// <summary>The cluster's id; 0 before the first page came.</summary>
+    /// <summary>Gets the cluster ID, or 0 until the first page has been received.</summary>
     public ulong ClusterId { get; private set; }
 
-    /// <summary>The part that is done, from 0 to 1.</summary>
+    /// <summary>Gets the completed fraction of the scan, from 0 to 1.</summary>
     public double Fraction => _scan.Fraction;
 
-    /// <summary>Keys that the pages left open.</summary>
+    /// <summary>Gets the number of keys that required a separate get, because the pages did not determine their value.</summary>
     public long Got { get; private set; }
 
     /// <summary>
-    /// At the end: no version of a write that was done before the scan began, or that it found, has a higher ballot.
+    /// Gets the highest ballot that the scan has observed. After the scan, this ballot is an upper bound for every version that
+    /// the scan returned and for every write that completed before the scan started.
     /// </summary>
     public Ballot Highest => _scan.Promised >= _highestGot ? _scan.Promised : _highestGot;
 
-    /// <summary>Every key that is there, in no particular order. To be called once.</summary>
-    /// <exception cref="FirecloudException">Too few members answer.</exception>
+    /// <summary>Enumerates all existing keys in no particular order. Call this method only once.</summary>
+    /// <exception cref="FirecloudException">No quorum of members responded in time.</exception>
     public async IAsyncEnumerable<BackupRecord> ReadAsync([EnumeratorCancellation] CancellationToken cancellationToken)
     {
         using var stop = CancellationTokenSource.CreateLinkedTokenSource(cancellationToken);
@@ -96,7 +102,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    // Values travel from one member; the others only say which versions they hold.
+    // Returns the records that the pages fully determine, and starts a get for each remaining key. Only one member sends values,
+    // and the other members send only versions.
     private List<BackupRecord> Sort(IReadOnlyList<ScannedKey> keys, CancellationToken stop)
     {
         var records = new List<BackupRecord>(keys.Count);
@@ -104,7 +111,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         var nowMs = client.Time.UnixMs();
         foreach (var key in keys)
         {
-            // Firecloud's own keys belong to the cluster, not to its data.
+            // Skip reserved keys, because they hold cluster metadata rather than user data.
             if (ReservedKeys.Contains(key.Key))
                 continue;
             // If a key's lease appears to have expired by the local clock, read the key again from the shard's owner, which
@@ -120,7 +127,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             Got++;
             _gets.Add(GetAsync(key, stop));
         }
-        // It lags behind: another one has more of what is asked for.
+        // Switch to another member for values if the current member lacks many of the latest values.
         if (without > Batch / 2)
             _valuesFrom = -1 - _valuesFrom;
         return records;
@@ -142,7 +149,8 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         }
     }
 
-    // Round robin, the master last: it has the votes' work already.
+    // Selects the member that sends values, in round-robin order. The master is the last choice, because it already has the
+    // highest load from voting.
     private int NextWithValues()
     {
         var last = _valuesFrom < 0 ? -1 - _valuesFrom : _valuesFrom;
@@ -155,7 +163,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
             .FirstOrDefault(-1);
     }
 
-    /// <returns>True when a page was added.</returns>
+    /// <returns>True if at least one page was added to the scan.</returns>
     private async Task<bool> TakePagesAsync(bool wait, CancellationToken cancellationToken)
     {
         var underWay = _asked.OfType<Task>().ToArray();
@@ -173,7 +181,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 added = true;
                 continue;
             }
-            _silent[member] = why ?? $"{_configuration.Members[member]} sent a page that can't be; is it of another version?";
+            _silent[member] = why ?? $"{_configuration.Members[member]} sent an invalid page. Check that the node runs a compatible version.";
             _scan.Leave(member);
         }
         return added;
@@ -186,7 +194,7 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
         {
             var missing = Enumerable.Range(0, votes.Members).Where(m => (_scan.Members >> m & 1) == 0).Select(m => _silent[m]);
             throw new FirecloudException(
-                $"Members with {votes.Of(_scan.Members)} of {votes.Quorum} votes needed can be read. {string.Join(" ", missing)}"
+                $"The scan has no quorum: the responding members have {votes.Of(_scan.Members)} of the {votes.Quorum} required votes. {string.Join(" ", missing)}"
             );
         }
         await Task.Delay(Pause, cancellationToken).ConfigureAwait(false);
@@ -203,11 +211,12 @@ internal sealed class ScanReader(FirecloudClient client, ClusterView cluster, bo
                 return;
             (_highestGot, _configuration) = (Highest, now);
             _scan = new Scan(now, from: _scan.At);
-            Array.Clear(_asked); // whatever they answer is of the epoch before
+            // Discard the pending requests, because their responses belong to the previous epoch.
+            Array.Clear(_asked);
         }
         catch (FirecloudException)
         {
-            // Nobody answers now; it goes on for as long as its patience lasts.
+            // No node responded. The caller retries until the quorum timeout expires.
         }
     }
 

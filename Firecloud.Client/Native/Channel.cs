@@ -3,17 +3,20 @@ using System.Net.Sockets;
 
 namespace Firecloud.Client.Native;
 
-/// <summary>A socket and its buffers, for one call at a time.</summary>
+/// <summary>A UDP socket and its buffers, used by one call at a time.</summary>
 /// <remarks>
-/// An id of one client address is one request, so all attempts of a call must come from one address. The socket is bound to it:
-/// else a machine with several addresses would show each server the one that is nearest.
+/// Servers identify a request by the client address and the request ID, so all attempts of a call must come from the same
+/// address. The socket is bound to one local address, because a multihomed machine could otherwise use a different source address
+/// for each server.
 /// </remarks>
 internal sealed class Channel : IDisposable
 {
     private readonly Socket _socket = new(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp) { Blocking = false };
     private readonly byte[] _received = new byte[Texts.MaxRequest];
 
-    /// <exception cref="SocketException">No way leads to any server, or the system has no socket left.</exception>
+    /// <exception cref="SocketException">
+    /// There is no route to any server, or the operating system cannot create another socket.
+    /// </exception>
     public Channel(IEnumerable<Server> servers)
     {
         try
@@ -27,18 +30,19 @@ internal sealed class Channel : IDisposable
         }
     }
 
-    /// <summary>Where a request is built.</summary>
+    /// <summary>Gets the buffer in which the request is built.</summary>
     public byte[] Request { get; } = new byte[Texts.MaxRequest];
 
-    /// <summary>Where the last datagram came from.</summary>
+    /// <summary>Gets the source address of the last received datagram.</summary>
     public SocketAddress From { get; } = new(AddressFamily.InterNetwork);
 
-    /// <summary>The system refused to send: the address of this machine may have changed.</summary>
+    /// <summary>Gets a value indicating whether a send has failed, which can mean that the local address has changed.</summary>
     public bool Broken { get; private set; }
 
     public void Send(int length, Server to)
     {
-        // A server answers another machine with as many bytes as it was asked with at most; zeros at the end mean nothing.
+        // Pad requests to remote servers with zeros, which servers ignore. A server's response to another machine is never larger
+        // than the request.
         if (!IPAddress.IsLoopback(to.EndPoint.Address) && length < Texts.MaxAnswer)
         {
             Request.AsSpan(length, Texts.MaxAnswer - length).Clear();
@@ -50,15 +54,17 @@ internal sealed class Channel : IDisposable
         }
         catch (SocketException)
         {
-            // As a datagram that was lost on the way: the next server is asked after the usual wait.
+            // Treat the error like a lost datagram, so that the caller tries the next server after the usual delay.
             Broken = true;
         }
     }
 
-    /// <summary>Waits for a datagram.</summary>
-    /// <param name="patience">Above 0; the system counts in milliseconds, so it may be one longer.</param>
-    /// <param name="datagram">What came; empty for an error that the kernel passed on.</param>
-    /// <returns>False when nothing came in time.</returns>
+    /// <summary>Waits for a datagram and receives it.</summary>
+    /// <param name="patience">
+    /// The maximum time to wait. The value must be positive and is rounded up to whole milliseconds.
+    /// </param>
+    /// <param name="datagram">The received datagram, or an empty span if the socket reported an error.</param>
+    /// <returns>False if the timeout expired before anything was received.</returns>
     public bool TryReceive(TimeSpan patience, out ReadOnlySpan<byte> datagram)
     {
         datagram = default;
@@ -74,7 +80,8 @@ internal sealed class Channel : IDisposable
 
     public void Dispose() => _socket.Dispose();
 
-    // The address that the system would show the first server; of servers on this machine and elsewhere, the first elsewhere.
+    // Returns the local address that the operating system uses to reach the first routable server. Remote servers are tried
+    // before loopback servers.
     private static IPAddress OwnAddress(IEnumerable<Server> servers)
     {
         var error = new SocketException((int)SocketError.NetworkUnreachable);
@@ -83,7 +90,7 @@ internal sealed class Channel : IDisposable
             try
             {
                 using var probe = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
-                probe.Connect(server.EndPoint); // sends nothing
+                probe.Connect(server.EndPoint); // Connecting a UDP socket only selects a route and sends no packets.
                 return ((IPEndPoint)probe.LocalEndPoint!).Address;
             }
             catch (SocketException e)

@@ -1,9 +1,9 @@
-// Exports.cs - the functions of lib739kv.h. What the header says of each is not said again here.
+// The native entry points of lib739kv. The functions are documented in lib739kv.h.
 using System.Runtime.InteropServices;
 
 namespace Firecloud.Client.Native;
 
-/// <summary>C's way in. No exception leaves it: what fails returns -1.</summary>
+/// <summary>The functions exported to C. Exceptions never propagate to the caller; a function that fails returns -1.</summary>
 internal static unsafe class Exports
 {
     private static TextClient? _client;
@@ -71,11 +71,11 @@ internal static unsafe class Exports
         }
         catch (Exception)
         {
-            // There is nobody to tell: the function returns nothing.
+            // The error is ignored, because kv739_fail and kv739_recover have no return value.
         }
     }
 
-    // The caller's buffer has one byte more, for the NUL.
+    // The span excludes the last byte of the caller's buffer, which is reserved for the NUL terminator.
     private static Span<byte> Buffer(byte* value) => new(value, Texts.MaxValue);
 
     private static int Finish(int length, byte* value)
@@ -98,7 +98,8 @@ internal static unsafe class Exports
         return names;
     }
 
-    // Reads a C string, and no byte behind its end or its limit.
+    // Reads a NUL-terminated string, and fails if the string is too long. The method never reads past the terminator or the
+    // length limit.
     private static bool TryRead(byte* text, int most, out ReadOnlySpan<byte> bytes)
     {
         bytes = default;

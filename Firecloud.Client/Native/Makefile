@@ -1,4 +1,4 @@
-# make - builds lib739kv.so and leaves it here. It needs the .NET SDK 10, gcc or clang, and NuGet for the native compiler.
+# Builds lib739kv.so in this directory. Requires the .NET SDK 10, gcc or clang, and access to NuGet for the Native AOT compiler.
 export DOTNET_NOLOGO := 1
 export DOTNET_CLI_TELEMETRY_OPTOUT := 1
 export MSBUILDDISABLENODEREUSE := 1
@@ -9,12 +9,12 @@ lib739kv.so: $(sources)
 	@command -v dotnet > /dev/null && dotnet --list-sdks | grep -q '^10\.' || { \
 		echo "The .NET SDK 10 is missing. Install it: https://dotnet.microsoft.com/download/dotnet/10.0" >&2; exit 1; }
 	@cc="$$(command -v clang || command -v gcc)" || { \
-		echo "A C compiler is missing, which links the library. Install gcc with libc6-dev (Debian's names)." >&2; exit 1; }; \
+		echo "A C compiler is missing, but is required to link the library. On Debian, install gcc and libc6-dev." >&2; exit 1; }; \
 	echo 'int main(void) { return 0; }' | "$$cc" -x c - -o /dev/null || { \
-		echo "$$cc can't link a program; see above. Install libc6-dev (Debian's name)." >&2; exit 1; }
+		echo "$$cc cannot link a test program (see the errors above). On Debian, install libc6-dev." >&2; exit 1; }
 	@dotnet publish lib739kv.csproj -c Release -o bin/published -v quiet --nologo -p:UseSharedCompilation=false < /dev/null || { \
-		echo "lib739kv.so could not be built; see above. Where NuGet is out of reach its native compiler is missing." >&2; exit 1; }
-	@# Moved, not copied: a program that runs keeps the file that it has.
+		echo "lib739kv.so could not be built (see the errors above). The build needs access to NuGet to download the Native AOT compiler." >&2; exit 1; }
+	@# Replace the library by renaming, so that running programs can keep using the old file.
 	@cp bin/published/lib739kv.so lib739kv.so.new && mv -f lib739kv.so.new $@
 	@echo "$(CURDIR)/$@"
 

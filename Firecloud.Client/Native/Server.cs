@@ -5,10 +5,10 @@ using System.Text;
 
 namespace Firecloud.Client.Native;
 
-/// <summary>One server of the list that kv739_init was given.</summary>
+/// <summary>A server from the list that was passed to kv739_init.</summary>
 internal sealed class Server
 {
-    /// <summary>Longest name, bytes: a host name of 255, a colon and a port.</summary>
+    /// <summary>The maximum length of a server name in bytes: a host name of 255 bytes, a colon and a five-digit port.</summary>
     public const int MaxName = 255 + 1 + 5;
 
     private readonly byte[] _name;
@@ -18,19 +18,23 @@ internal sealed class Server
 
     public IPEndPoint EndPoint { get; }
 
-    /// <summary>The same address as sockets take and give it.</summary>
+    /// <summary>Gets the server's endpoint in the serialized form that the socket API uses.</summary>
     public SocketAddress Address { get; }
 
-    /// <summary>To be treated as out of reach.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the application has marked the server as unreachable with kv739_fail.
+    /// </summary>
     public bool Failed
     {
         get => _failed;
         set => _failed = value;
     }
 
-    /// <summary>Reads "host:port" and looks a host's name up.</summary>
-    /// <param name="name">Host: an IPv4 address or a name that has one. Port: 1 to 65535.</param>
-    /// <returns>Null where it is not of that form, or the host is not known.</returns>
+    /// <summary>Parses a server name of the form host:port and resolves the host.</summary>
+    /// <param name="name">
+    /// The server name. The host is an IPv4 address or a name that resolves to one, and the port is between 1 and 65535.
+    /// </param>
+    /// <returns>The server, or null if the name is malformed or the host cannot be resolved.</returns>
     public static Server? TryCreate(ReadOnlySpan<byte> name)
     {
         var colon = name.LastIndexOf((byte)':');
@@ -45,7 +49,7 @@ internal sealed class Server
 
     public bool IsNamed(ReadOnlySpan<byte> name) => name.SequenceEqual(_name);
 
-    // The first IPv4 address: nodes speak no IPv6.
+    // Returns the first IPv4 address of the host, because nodes do not support IPv6.
     private static IPAddress? FindHost(string host)
     {
         try
@@ -62,6 +66,6 @@ internal sealed class Server
         }
     }
 
-    // Not 0.0.0.0/8 (this host, RFC 1122), not multicast or reserved (224.0.0.0 and above, RFC 1112).
+    // Rejects 0.0.0.0/8 ("this host", RFC 1122) and the multicast and reserved addresses from 224.0.0.0 upwards (RFC 1112).
     private static bool IsOneHost(byte first) => first is > 0 and < 224;
 }

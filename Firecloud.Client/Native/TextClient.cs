@@ -1,23 +1,24 @@
-// TextClient.cs - gets and puts by text datagrams (docs/kv739.md), at most once, at any of several servers.
+// A client of the kv739 text datagram protocol (docs/kv739.md).
 //
-// A call sends one text from one socket to one server after the other until one says OK. Every server keeps to "an id of one
-// client address is one request", so the call is applied at most once whichever of them it reaches.
+// A call sends the same request from the same socket to one server after another, until a server responds with OK. All servers
+// identify a request by the client address and the request ID, so the call is applied at most once regardless of which servers
+// receive it.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 
 namespace Firecloud.Client.Native;
 
-/// <summary>What one kv739_init set up. Safe for any number of threads.</summary>
+/// <summary>The client that a call to kv739_init creates. This class is thread-safe.</summary>
 internal sealed class TextClient : IDisposable
 {
-    /// <summary>Most servers of one list.</summary>
+    /// <summary>The maximum number of servers in the server list.</summary>
     public const int MaxServers = 64;
 
-    // More threads than that at once open a socket for each call beyond it.
+    // The maximum number of pooled sockets. Concurrent calls beyond this number each open and close their own socket.
     private const int MaxIdle = 256;
 
-    // Consecutive ids from a random start: no two calls of this process share one, and a later process that is given the same
-    // port starts elsewhere.
+    // Request IDs are consecutive, so that they are unique within the process. The first ID is random, so that a later process
+    // with the same port does not reuse IDs.
     private static ulong _lastId = RandomId();
 
     private readonly Server[] _servers;
@@ -28,13 +29,14 @@ internal sealed class TextClient : IDisposable
     private TextClient(Server[] servers) => _servers = servers;
 
     /// <summary>
-    /// How long a call goes on asking, milliseconds. A node that can't say for 3 s says FL: 5 s are enough to hear it.
+    /// Gets or sets the total time for which a call retries, in milliseconds. The default of 5 s is long enough to receive the FL
+    /// (failure) response that a node sends after 3 s without a result.
     /// </summary>
     public int PatienceMs { get; set; } = 5000;
 
-    /// <summary>Reads a list of servers.</summary>
-    /// <param name="names">1 to 64 times "host:port"; no address twice.</param>
-    /// <returns>Null where the list is not of that form, or a host is not known.</returns>
+    /// <summary>Creates a client from a list of server names.</summary>
+    /// <param name="names">Between 1 and 64 server names of the form host:port, without duplicate addresses.</param>
+    /// <returns>The client, or null if the list is invalid or a host cannot be resolved.</returns>
     public static TextClient? TryCreate(IReadOnlyList<byte[]> names)
     {
         if (names.Count is 0 or > MaxServers)
@@ -51,9 +53,12 @@ internal sealed class TextClient : IDisposable
         return new TextClient(servers);
     }
 
-    /// <summary>Time between the attempts of one call: 8, 13, 50 ms as the original, then 100, 200, 400, 400 …</summary>
-    /// <param name="attempt">From 0.</param>
-    /// <returns>Milliseconds to wait for an answer before the next server is asked.</returns>
+    /// <summary>
+    /// Returns the retry delay after an attempt. The first three delays (8, 13 and 50 ms) match the original implementation, and
+    /// later delays double from 100 ms up to 400 ms.
+    /// </summary>
+    /// <param name="attempt">The zero-based number of the attempt.</param>
+    /// <returns>The time in milliseconds to wait for a response before trying the next server.</returns>
     public static int WaitMs(int attempt) =>
         attempt switch
         {
@@ -65,9 +70,9 @@ internal sealed class TextClient : IDisposable
             _ => 400,
         };
 
-    /// <summary>Marks a server as out of reach, or takes the mark away.</summary>
-    /// <param name="name">As in the list; another name is ignored.</param>
-    /// <param name="failed">Out of reach.</param>
+    /// <summary>Marks a server as unreachable or as reachable again.</summary>
+    /// <param name="name">The server name exactly as it appears in the server list. Unknown names are ignored.</param>
+    /// <param name="failed">True to mark the server as unreachable; false to mark it as reachable.</param>
     public void Mark(ReadOnlySpan<byte> name, bool failed)
     {
         foreach (var server in _servers)
@@ -77,10 +82,12 @@ internal sealed class TextClient : IDisposable
         }
     }
 
-    /// <summary>The value of a key.</summary>
-    /// <param name="key">See <see cref="Texts.IsKey"/>.</param>
-    /// <param name="value">Room for 2,048 bytes; written only where there is a value.</param>
-    /// <returns>Its bytes, 0 where there is none; -1 where nobody said.</returns>
+    /// <summary>Reads the value of a key.</summary>
+    /// <param name="key">The key to read, which must satisfy <see cref="Texts.IsKey"/>.</param>
+    /// <param name="value">
+    /// A buffer of 2,048 bytes that receives the value. The buffer is unchanged if the key has no value.
+    /// </param>
+    /// <returns>The length of the value in bytes, 0 if the key has no value, or -1 if the call failed.</returns>
     public int Get(ReadOnlySpan<byte> key, Span<byte> value)
     {
         if (!Texts.IsKey(key) || !AnyInReach())
@@ -90,12 +97,16 @@ internal sealed class TextClient : IDisposable
         return RunAndReturn(channel, Texts.WriteGet(channel.Request, key, id), id, value);
     }
 
-    /// <summary>Puts a value.</summary>
-    /// <param name="key">See <see cref="Texts.IsKey"/>.</param>
-    /// <param name="value">See <see cref="Texts.IsValue"/>.</param>
-    /// <param name="old">Room for 2,048 bytes; written only where there was a value. May be where the value is.</param>
-    /// <returns>Bytes of the value before, 0 where there was none; -1 where nobody said: it may be put, or be put
-    /// later.</returns>
+    /// <summary>Sets the value of a key and returns the previous value.</summary>
+    /// <param name="key">The key to write, which must satisfy <see cref="Texts.IsKey"/>.</param>
+    /// <param name="value">The new value, which must satisfy <see cref="Texts.IsValue"/>.</param>
+    /// <param name="old">
+    /// A buffer of 2,048 bytes that receives the previous value, if there was one. The buffer may overlap the new value.
+    /// </param>
+    /// <returns>
+    /// The length of the previous value in bytes, 0 if the key had no value, or -1 if the call failed. After a failure, the write
+    /// may have been applied or may still be applied.
+    /// </returns>
     public int Put(ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, Span<byte> old)
     {
         if (!Texts.IsKey(key) || !Texts.IsValue(value) || !AnyInReach())
@@ -105,7 +116,7 @@ internal sealed class TextClient : IDisposable
         return RunAndReturn(channel, Texts.WritePut(channel.Request, key, value, id), id, old);
     }
 
-    /// <summary>Closes the sockets; calls under way end as they would.</summary>
+    /// <summary>Closes the idle sockets. Calls in flight complete normally and then close their sockets.</summary>
     public void Dispose()
     {
         _disposed = true;
@@ -116,7 +127,8 @@ internal sealed class TextClient : IDisposable
     private static ulong RandomId()
     {
         Span<byte> random = stackalloc byte[16];
-        Guid.NewGuid().TryWriteBytes(random); // the library has no need of a cryptographic one
+        // A GUID is random enough, and avoids a dependency on a cryptography library.
+        Guid.NewGuid().TryWriteBytes(random);
         return BitConverter.ToUInt64(random) ^ BitConverter.ToUInt64(random[8..]);
     }
 
@@ -144,7 +156,7 @@ internal sealed class TextClient : IDisposable
     private int Run(Channel channel, int length, ulong id, Span<byte> value)
     {
         var begin = Stopwatch.GetTimestamp();
-        var saidNo = 0UL; // a bit for each server that said FL
+        var saidNo = 0UL; // A bit mask of the servers that responded with FL (failure).
         var server = _preferred + _servers.Length - 1;
         for (var attempt = 0; TryNext(ref server, saidNo); attempt++)
         {
@@ -160,8 +172,8 @@ internal sealed class TextClient : IDisposable
         return -1;
     }
 
-    // A server that said FL is not asked again. What it said is not the last word: another one may be able to, or under way with
-    // the same request.
+    // Advances to the next server that is reachable and has not responded with FL (failure). One FL response does not fail the
+    // call, because another server may be able to execute the request or may already be executing it.
     private bool TryNext(ref int server, ulong saidNo)
     {
         for (var i = 1; i <= _servers.Length; i++)
@@ -175,7 +187,8 @@ internal sealed class TextClient : IDisposable
         return false;
     }
 
-    // What the call returns, or null to go on with the next server: nothing came in time, or one more FL.
+    // Waits for a response and returns the result of the call. Returns null if the caller should try the next server, because the
+    // wait timed out or a server responded with FL (failure).
     private int? Await(Channel channel, ulong id, long sent, TimeSpan wait, ref ulong saidNo, Span<byte> value)
     {
         while (wait - Stopwatch.GetElapsedTime(sent) is var rest && rest > TimeSpan.Zero)
@@ -189,7 +202,7 @@ internal sealed class TextClient : IDisposable
             {
                 case AnswerKind.Done:
                     _preferred = from;
-                    // Other interfaces may put a NUL, which no C string can hold.
+                    // Fail if the value contains a NUL byte, which other APIs can write but a C string cannot represent.
                     if (found.Contains((byte)0))
                         return -1;
                     found.CopyTo(value);

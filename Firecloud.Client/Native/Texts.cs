@@ -1,47 +1,51 @@
-// Texts.cs - the datagrams of docs/kv739.md, seen from a client: requests are built, answers are read. Pure.
+// Encodes requests and decodes responses of the kv739 text protocol (docs/kv739.md). This file performs no I/O.
 using System.Buffers.Text;
 
 namespace Firecloud.Client.Native;
 
-/// <summary>What a datagram says of a request.</summary>
+/// <summary>The kind of response that a received datagram contains.</summary>
 internal enum AnswerKind
 {
-    /// <summary>Nothing: it is no answer, or one to another id.</summary>
+    /// <summary>The datagram is not a valid response, or belongs to a different request ID.</summary>
     None,
 
-    /// <summary>OK, with a value.</summary>
+    /// <summary>The request succeeded. The datagram is an OK response that contains a value.</summary>
     Done,
 
-    /// <summary>FL.</summary>
+    /// <summary>The request failed. The datagram is an FL response.</summary>
     Failed,
 }
 
-/// <summary>Builds requests and reads answers.</summary>
+/// <summary>Encodes kv739 requests and decodes kv739 responses.</summary>
 internal static class Texts
 {
-    /// <summary>Longest key, bytes.</summary>
+    /// <summary>The maximum length of a key, in bytes.</summary>
     public const int MaxKey = 128;
 
-    /// <summary>Longest value, bytes.</summary>
+    /// <summary>The maximum length of a value, in bytes.</summary>
     public const int MaxValue = 2048;
 
-    /// <summary>Longest request, bytes: a PUT whose id has 20 digits.</summary>
+    /// <summary>
+    /// The maximum length of a request in bytes, which is a PUT with the longest key, the longest value and a 20-digit ID.
+    /// </summary>
     public const int MaxRequest = 5 + MaxKey + 3 + MaxValue + 3 + 20 + 1;
 
-    /// <summary>Longest answer, bytes: OK, an id of 20 digits, a value.</summary>
+    /// <summary>The maximum length of a response in bytes, which is an OK with a 20-digit ID and the longest value.</summary>
     public const int MaxAnswer = 4 + 20 + 3 + MaxValue + 1;
 
-    /// <summary>1 to 128 bytes without brackets.</summary>
+    /// <summary>Returns true if the bytes are a valid key, which has 1 to 128 bytes and contains no square brackets.</summary>
     public static bool IsKey(ReadOnlySpan<byte> bytes) => bytes.Length is > 0 and <= MaxKey && !HasBracket(bytes);
 
-    /// <summary>0 to 2,048 bytes without brackets.</summary>
+    /// <summary>
+    /// Returns true if the bytes are a valid value, which has 0 to 2,048 bytes and contains no square brackets.
+    /// </summary>
     public static bool IsValue(ReadOnlySpan<byte> bytes) => bytes.Length <= MaxValue && !HasBracket(bytes);
 
-    /// <summary>Writes <c>GET [key] [id]</c>.</summary>
-    /// <param name="text">Room for <see cref="MaxRequest"/> bytes.</param>
-    /// <param name="key">See <see cref="IsKey"/>.</param>
-    /// <param name="id">The request's.</param>
-    /// <returns>Bytes written.</returns>
+    /// <summary>Writes a request of the form <c>GET [key] [id]</c>.</summary>
+    /// <param name="text">The destination buffer, which must hold <see cref="MaxRequest"/> bytes.</param>
+    /// <param name="key">The key to read, which must satisfy <see cref="IsKey"/>.</param>
+    /// <param name="id">The ID of the request.</param>
+    /// <returns>The number of bytes written.</returns>
     public static int WriteGet(Span<byte> text, ReadOnlySpan<byte> key, ulong id)
     {
         var at = 0;
@@ -51,12 +55,12 @@ internal static class Texts
         return at;
     }
 
-    /// <summary>Writes <c>PUT [key] [value] [id]</c>.</summary>
-    /// <param name="text">Room for <see cref="MaxRequest"/> bytes.</param>
-    /// <param name="key">See <see cref="IsKey"/>.</param>
-    /// <param name="value">See <see cref="IsValue"/>.</param>
-    /// <param name="id">The request's.</param>
-    /// <returns>Bytes written.</returns>
+    /// <summary>Writes a request of the form <c>PUT [key] [value] [id]</c>.</summary>
+    /// <param name="text">The destination buffer, which must hold <see cref="MaxRequest"/> bytes.</param>
+    /// <param name="key">The key to write, which must satisfy <see cref="IsKey"/>.</param>
+    /// <param name="value">The value to write, which must satisfy <see cref="IsValue"/>.</param>
+    /// <param name="id">The ID of the request.</param>
+    /// <returns>The number of bytes written.</returns>
     public static int WritePut(Span<byte> text, ReadOnlySpan<byte> key, ReadOnlySpan<byte> value, ulong id)
     {
         var at = 0;
@@ -68,10 +72,10 @@ internal static class Texts
         return at;
     }
 
-    /// <summary>Reads <c>OK [id] [value]</c> or <c>FL [id]</c>.</summary>
-    /// <param name="text">A datagram of a server.</param>
-    /// <param name="id">The request's.</param>
-    /// <param name="value">With <see cref="AnswerKind.Done"/>: 0 to 2,048 bytes of the datagram.</param>
+    /// <summary>Parses a response of the form <c>OK [id] [value]</c> or <c>FL [id]</c>.</summary>
+    /// <param name="text">The datagram received from a server.</param>
+    /// <param name="id">The ID of the request whose response is expected.</param>
+    /// <param name="value">The value in an OK response, as a slice of the datagram with 0 to 2,048 bytes.</param>
     public static AnswerKind Read(ReadOnlySpan<byte> text, ulong id, out ReadOnlySpan<byte> value)
     {
         value = default;

@@ -1,17 +1,16 @@
-/* lib739kv.h - Firecloud's C library: gets and puts at any of several servers.
+/* The Firecloud C library, which reads and writes keys and fails over between several servers.
  *
- * Rules, which hold for every function:
- * - Strings are bytes with a NUL at the end; what they mean (UTF-8 or else) is the caller's.
- * - Keys: 1 to KV739_MAX_KEY bytes. Values: 0 to KV739_MAX_VALUE bytes. Neither holds '[' or ']'.
- * - Buffers for values (value of kv739_get, old_value of kv739_put) have KV739_BUFFER bytes or more.
- * - An empty value can't be told from no value.
- * - NULL, a key or value against these rules, a call before kv739_init: -1, and nothing is sent. Functions without a result do
- *   nothing then.
- * - With -1 no buffer is changed.
- * - Any thread may call any function at any time. Two calls must not share a buffer that one of them writes.
- * - kv739_get and kv739_put end within about 5 seconds.
- * - The library stays in the process until it ends (no dlclose). A child that was forked must not call it before it called
- *   exec.
+ * The following rules apply to all functions:
+ * - Strings are NUL-terminated byte sequences. The library does not interpret their encoding.
+ * - A key has 1 to KV739_MAX_KEY bytes, and a value has 0 to KV739_MAX_VALUE bytes. Neither may contain '[' or ']'.
+ * - Output buffers (value in kv739_get, old_value in kv739_put) must hold at least KV739_BUFFER bytes.
+ * - An empty value is indistinguishable from a missing value.
+ * - A function returns -1 and sends nothing if an argument is NULL, a key or value is invalid, or kv739_init has not been called.
+ *   In these cases, a function without a return value does nothing.
+ * - A function that returns -1 does not modify any buffer.
+ * - All functions are thread-safe. Concurrent calls must not share a buffer that one of the calls writes to.
+ * - kv739_get and kv739_put return within about 5 seconds.
+ * - The library cannot be unloaded with dlclose. A forked child process must not call the library before it calls exec.
  */
 #ifndef LIB739KV_H
 #define LIB739KV_H
@@ -26,33 +25,40 @@ extern "C" {
 #define KV739_MAX_SERVERS 64
 #define KV739_MAX_SERVER_NAME 261
 
-/* Sets the servers. Nothing is sent: that a server is named does not mean that it runs.
+/* Sets the list of servers. The function sends no requests, so it does not check whether the servers are running.
  *
- * servers: 1 to KV739_MAX_SERVERS strings "host:port", then NULL or "". Host: an IPv4 address, or a name that has one; it is
- * looked up now. Port: 1 to 65535. At most KV739_MAX_SERVER_NAME bytes each; no address twice.
+ * servers: An array of 1 to KV739_MAX_SERVERS strings of the form "host:port", terminated by NULL or "". The host is an IPv4
+ * address or a name that resolves to one, and names are resolved during this call. The port is between 1 and 65535. Each string
+ * has at most KV739_MAX_SERVER_NAME bytes, and no address may occur twice.
  *
- * Returns 0, or -1 where the list is not of that form or a host is not known; then what was set before stays. Set anew, no
- * server is marked as failed; calls under way go on with the old list. */
+ * Returns 0 on success. The new list replaces any previous list and has no servers marked as failed. Calls in flight continue
+ * with the previous list.
+ * Returns -1 if the list is invalid or a host cannot be resolved. The previous list then remains in effect. */
 int kv739_init(char *servers[]);
 
-/* Treats a server as out of reach until kv739_recover: nothing is sent to it, and what comes from it is ignored. Also for calls
- * under way. server: as written in the list; others are ignored. */
+/* Marks a server as unreachable until kv739_recover is called. The library sends no requests to the server and ignores its
+ * responses, even for calls that are already in flight.
+ *
+ * server: The server name exactly as it was passed to kv739_init. Unknown names are ignored. */
 void kv739_fail(char *server);
 
-/* Ends what kv739_fail began. */
+/* Marks a server as reachable again after kv739_fail. */
 void kv739_recover(char *server);
 
-/* Gets a key's value.
+/* Reads the value of a key into the buffer value.
  *
- * Returns 0: value holds it. 1: there is none, value holds "". -1: failure; also when the value can't be a string of these
- * rules, because another interface put it. */
+ * Returns 0 if the key has a value.
+ * Returns 1 if the key has no value. The buffer then contains "".
+ * Returns -1 on failure, or if another API has stored a value that violates the rules at the top of this file. */
 int kv739_get(char *key, char *value);
 
-/* Puts a key's value, at most once, and tells the one before. value and old_value may be the same buffer.
+/* Sets the value of a key and stores the previous value in old_value. The write is applied at most once. value and old_value may
+ * be the same buffer.
  *
- * Returns 0: done, old_value holds the value before. 1: done, there was none, old_value holds "". -1: failure. Unless an
- * argument was wrong or every server is marked as failed, the value may have been put all the same, or be put later: get the
- * key before you try again. */
+ * Returns 0 if the write succeeded and the key had a previous value.
+ * Returns 1 if the write succeeded and the key had no previous value. old_value then contains "".
+ * Returns -1 on failure. Unless an argument was invalid or all servers were marked as failed, the write may have been applied or
+ * may still be applied, so read the key before you retry. */
 int kv739_put(char *key, char *value, char *old_value);
 
 #ifdef __cplusplus

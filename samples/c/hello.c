@@ -1,4 +1,4 @@
-/* hello.c - puts a value and gets it. From the repository's folder:
+/* Writes a value and reads it back. To build and run this sample from the repository root:
  *   make -C Firecloud.Client/Native
  *   gcc samples/c/hello.c -IFirecloud.Client/Native -LFirecloud.Client/Native -l739kv -Wl,-rpath,$PWD/Firecloud.Client/Native -o hello
  *   ./hello 127.0.0.1:8808
@@ -6,12 +6,12 @@
 #include "lib739kv.h"
 #include <stdio.h>
 
-int main(int count, char *arguments[])
+int main(int argc, char *argv[])
 {
-    char *nodes[] = {count > 1 ? arguments[1] : "127.0.0.1:8808", NULL};
+    char *nodes[] = {argc > 1 ? argv[1] : "127.0.0.1:8808", NULL};
     char value[KV739_BUFFER];
     if (kv739_init(nodes) != 0 || kv739_put("greeting", "hello from C", value) < 0 || kv739_get("greeting", value) != 0) {
-        fprintf(stderr, "%s did not answer.\n", nodes[0]);
+        fprintf(stderr, "%s did not respond.\n", nodes[0]);
         return 1;
     }
     printf("%s\n", value);

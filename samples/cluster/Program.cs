@@ -1,6 +1,10 @@
-// An application's cluster. Start it again with another port, and with the first as its seed:
-//   dotnet run --project samples/cluster -- 4054 4053
-// When the two can't reach each other any more, the one that gets the lease goes on, and the other ends.
+// An Akka.Cluster application that uses a Firecloud lease for split brain resolution and for a cluster singleton.
+//
+// To start a second instance on port 4054 with the first instance as its seed, run:
+//
+// dotnet run --project samples/cluster -- 4054 4053
+//
+// If the two instances are partitioned, the instance that acquires the lease keeps running and the other instance shuts down.
 using Akka.Actor;
 using Akka.Cluster.Hosting;
 using Akka.Cluster.Hosting.SBR;
@@ -31,5 +35,5 @@ await builder.Build().RunAsync();
 
 internal sealed class Clock : ReceiveActor
 {
-    public Clock() => Console.WriteLine($"The clock runs here: {Context.System.Settings.System.Name}, {Self.Path}");
+    public Clock() => Console.WriteLine($"The Clock singleton started on this instance: {Context.System.Settings.System.Name}, {Self.Path}");
 }

@@ -5,6 +5,6 @@ await store.PutAsync("greeting", "hello", Expiry.After(TimeSpan.FromHours(1)));
 Console.WriteLine((await store.GetAsync("greeting")).Result?.Text);
 Console.WriteLine($"run {(await store.IncrementAsync("runs")).Result}");
 await using (var held = await store.LockAsync("report"))
-    Console.WriteLine($"nobody else has the lock; token {held.Token}");
+    Console.WriteLine($"acquired the lock with fencing token {held.FencingToken}");
 await foreach (var key in store.KeysAsync("gre"))
-    Console.WriteLine($"there is {key}");
+    Console.WriteLine($"found key {key}");

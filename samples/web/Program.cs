@@ -12,7 +12,8 @@ app.MapGet("/time", async (IDistributedCache cache, FirecloudClient store) =>
 {
     if (await cache.GetStringAsync("time") is { } known)
         return known;
-    await using var held = await store.LockAsync("time"); // one instance computes, the others wait
+    // Only one instance computes the value, and the other instances wait for the lock.
+    await using var held = await store.LockAsync("time");
     var time = await cache.GetStringAsync("time") ?? $"{DateTime.UtcNow:O}";
     await cache.SetStringAsync(
         "time",
