@@ -1,38 +1,43 @@
 namespace Firecloud.Host;
 
-/// <summary>What the process returns; docs/reference.md lists them for people.</summary>
+/// <summary>The exit codes of the process, which are documented in docs/reference.md.</summary>
 internal static class ExitCodes
 {
-    /// <summary>Done.</summary>
+    /// <summary>The command succeeded.</summary>
     public const int Done = 0;
 
-    /// <summary>Done, and the answer is no: the key is absent, the comparison did not hold.</summary>
+    /// <summary>
+    /// The command completed with a negative result. For example, the key does not exist or a comparison failed.
+    /// </summary>
     public const int No = 1;
 
-    /// <summary>The command line or the configuration is wrong; nothing was started or sent.</summary>
+    /// <summary>The command line or the configuration is invalid. No node was started and no request was sent.</summary>
     public const int BadInput = 2;
 
-    /// <summary>Refused: certainly not done.</summary>
+    /// <summary>The operation was refused and had no effect.</summary>
     public const int Refused = 3;
 
-    /// <summary>Unknown: it may have been done.</summary>
+    /// <summary>The outcome is unknown, so the operation may or may not have taken effect.</summary>
     public const int Unknown = 4;
 
-    /// <summary>The node can't start, for example because its port is in use.</summary>
+    /// <summary>The node failed to start, for example because its port is in use.</summary>
     public const int CannotStart = 5;
 
-    /// <summary>Done, but the answer could not be written to the standard output.</summary>
+    /// <summary>The command completed, but its result could not be written to standard output.</summary>
     public const int NotPrinted = 6;
 
-    /// <summary>A bug.</summary>
+    /// <summary>An unhandled exception occurred, which indicates a bug.</summary>
     public const int Bug = 70;
 
-    /// <summary>The program given to the lock command exists but cannot be executed.</summary>
+    /// <summary>The program passed to the lock command exists but cannot be executed.</summary>
     public const int CannotExecute = 126;
 
-    /// <summary>The program given to the lock command was not found.</summary>
+    /// <summary>The program passed to the lock command was not found.</summary>
     public const int CommandNotFound = 127;
 
-    /// <summary>Added to the number of the signal that ended a command. A write in flight may have been applied.</summary>
+    /// <summary>
+    /// The base exit code for a command that a signal interrupted, to which the signal number is added. A write in flight may
+    /// have been applied.
+    /// </summary>
     public const int Signal = 128;
 }

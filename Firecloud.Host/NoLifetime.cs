@@ -2,7 +2,10 @@ using Microsoft.Extensions.Hosting;
 
 namespace Firecloud.Host;
 
-/// <summary>Signals stay the node's own: it ends its servers itself.</summary>
+/// <summary>
+/// A host lifetime that does not handle signals. The embedded servers use it, because the node handles signals and stops the
+/// servers itself.
+/// </summary>
 internal sealed class NoLifetime : IHostLifetime
 {
     public Task WaitForStartAsync(CancellationToken cancellationToken) => Task.CompletedTask;

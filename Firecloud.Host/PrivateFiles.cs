@@ -2,13 +2,17 @@ using System.Runtime.InteropServices;
 
 namespace Firecloud.Host;
 
-/// <summary>What this program writes is for its own user: the store's files, backups and exports hold every value.</summary>
+/// <summary>
+/// Restricts the files that this process creates to the current user, because data files, backups and exports contain all stored
+/// values.
+/// </summary>
 internal static class PrivateFiles
 {
     private const uint GroupAndOthers = 0b000_111_111;
 
     /// <summary>
-    /// Files made from now on get the mode 0600 at most, folders 0700, whoever makes them in this process: RocksDB too.
+    /// Sets the umask so that new files get at most mode 0600 and new directories at most mode 0700. The umask also applies to
+    /// files that RocksDB creates.
     /// </summary>
     public static void Begin()
     {

@@ -1,10 +1,11 @@
-// Program.cs - the command line: runs a node, or one client command. Exit codes: ExitCodes.cs.
+// The entry point of the firecloud executable, which runs either a node or a single client command. ExitCodes lists the exit
+// codes.
 using System.CommandLine;
 using System.CommandLine.Invocation;
 using Firecloud.Host;
 using Firecloud.Host.Commands;
 
-var root = new RootCommand("Firecloud: a strongly consistent, replicated key-value store. Runs a node, or one client command.");
+var root = new RootCommand("Firecloud is a strongly consistent, replicated key-value store. Without a command, this program runs a node.");
 RunCommand.AddTo(root);
 foreach (
     var command in (Command[])
@@ -31,7 +32,7 @@ try
 catch (BadInputException e)
 {
     Printer.Error(e.Message);
-    Printer.Error("Try 'firecloud --help'.");
+    Printer.Error("Run 'firecloud --help' for usage.");
     return ExitCodes.BadInput;
 }
 
@@ -48,19 +49,19 @@ if (!isNode)
     StandardOutput.Use();
 try
 {
-    // Only asynchronous client commands need Interruption to handle signals. A node installs its own handlers, and a synchronous
-    // command does not contact the cluster, so a signal can safely terminate it.
+    // Only asynchronous client commands need CommandCancellation to handle signals. A node installs its own handlers, and a
+    // synchronous command does not contact the cluster, so a signal can safely terminate it.
     return isNode || parsed.Action is SynchronousCommandLineAction
         ? await parsed.InvokeAsync(invocation)
         : await Interruption.RunAsync(stop => parsed.InvokeAsync(invocation, stop));
 }
 catch (Exception e) when (e is IOException or UnauthorizedAccessException)
 {
-    Printer.Error($"The standard output did not take the whole answer ({e.Message}). What the command was to change is changed.");
+    Printer.Error($"Failed to write the complete result to standard output ({e.Message}). Any changes that the command made remain in effect.");
     return ExitCodes.NotPrinted;
 }
 catch (Exception e)
 {
-    Printer.Error($"This is a bug, please report it: {e}");
+    Printer.Error($"Internal error. Please report this bug: {e}");
     return ExitCodes.Bug;
 }

@@ -1,10 +1,10 @@
-# Four nodes in containers on one machine, to develop and test against. Beside this file:
+# A four-node cluster on one machine, for development and testing. Run these commands in the directory of this file:
 #   echo "FIRECLOUD_SECRET=$(firecloud new-secret)" > .env
 #   echo "FIRECLOUD_PASSWORD_HASH=$(firecloud hash-password)" >> .env     # type a password of at least 8 characters
 #   docker compose up --detach
 # Log in with that password as the user "default": redis-cli -p 7379 --askpass. Library clients use the secret from `firecloud client-secret`.
-# Redis clients find the nodes at localhost:7379 to 7382, browsers the page at http://localhost:9808. Clients of the library run in
-# containers of the same network and take node-0:8808.
+# Redis clients connect to localhost:7379 through 7382, and the web UI is at http://localhost:9808. Library clients must run in
+# a container on the same network and connect to node-0:8808.
 x-node: &node
   image: ${FIRECLOUD_IMAGE:-firecloud:latest}
   restart: on-failure
@@ -20,7 +20,7 @@ x-settings: &settings
   # To run without a login, replace the next line with FIRECLOUD__ANONYMOUS_ACCESS: write and FIRECLOUD__RESP__PROTECTED_MODE: "off".
   FIRECLOUD__RESP__USERS: default ${FIRECLOUD_PASSWORD_HASH:?add it to .env as shown at the top of this file} admin
   AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET: "on"
-  AKKA__REMOTE__FIRECLOUD_UDP__SECRETS: ${FIRECLOUD_SECRET:?write it into .env, as the first lines say}
+  AKKA__REMOTE__FIRECLOUD_UDP__SECRETS: ${FIRECLOUD_SECRET:?add it to .env as shown at the top of this file}
 
 services:
   node-0:

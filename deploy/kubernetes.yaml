@@ -1,16 +1,16 @@
-# Four nodes in Kubernetes 1.28 or newer, each with a volume of its own. First the secret, then this file:
+# A four-node cluster for Kubernetes 1.28 or later, with one persistent volume per node. Create the secret, and then apply this file:
 #   kubectl create secret generic firecloud --from-literal=members="$(firecloud new-secret)" \
 #     --from-literal=users="admin $(firecloud hash-password) admin"     # type a password of at least 8 characters
 #   kubectl apply -f kubernetes.yaml
 # Redis and HTTP clients log in as one of these users; separate several users with commas. The health probes need no login.
-# Library clients use the secret that `firecloud client-secret` derives from the members' secret.
+# Library clients use the secret that `firecloud client-secret` derives from the cluster secret.
 apiVersion: v1
 kind: Service
 metadata:
   name: firecloud
   labels: { app.kubernetes.io/name: firecloud }
 spec:
-  # A name for each node. They need each other's before they are ready.
+  # This headless service gives each node a DNS name. The names are published early, because nodes need them to become ready.
   clusterIP: None
   publishNotReadyAddresses: true
   selector: { app.kubernetes.io/name: firecloud }
@@ -24,7 +24,7 @@ metadata:
   name: firecloud-redis
   labels: { app.kubernetes.io/name: firecloud }
 spec:
-  # Any node that serves.
+  # This service balances Redis connections across all ready nodes.
   selector: { app.kubernetes.io/name: firecloud }
   ports:
     - { name: redis, port: 6379, targetPort: redis, protocol: TCP }
@@ -35,7 +35,7 @@ metadata:
   name: firecloud
   labels: { app.kubernetes.io/name: firecloud }
 spec:
-  # Any one node may be away.
+  # The cluster keeps its quorum if any single node is unavailable.
   maxUnavailable: 1
   selector:
     matchLabels: { app.kubernetes.io/name: firecloud }
@@ -47,9 +47,9 @@ metadata:
   labels: { app.kubernetes.io/name: firecloud }
 spec:
   serviceName: firecloud
-  # To change the number of nodes takes `firecloud member add` or `remove` too: docs/operations.md.
+  # Changing the number of replicas also requires `firecloud member add` or `firecloud member remove`. See docs/operations.md.
   replicas: 4
-  # The cluster begins when all are there, so none waits for the one before.
+  # Start all pods in parallel, because no pod becomes ready until all members have bootstrapped the cluster.
   podManagementPolicy: Parallel
   selector:
     matchLabels: { app.kubernetes.io/name: firecloud }
@@ -91,7 +91,7 @@ spec:
             - { name: AKKA__REMOTE__FIRECLOUD_UDP__DERIVED_CLIENT_SECRET, value: "on" }
             - name: FIRECLOUD__RESP__USERS
               valueFrom: { secretKeyRef: { name: firecloud, key: users, optional: true } }
-          # A node that only lacks a quorum lives: to start it again would not help.
+          # A node without a quorum still passes the liveness probe, because a restart would not restore the quorum.
           livenessProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6 }
           readinessProbe: { httpGet: { path: /readyz, port: http }, periodSeconds: 2, timeoutSeconds: 2 }
           startupProbe: { httpGet: { path: /livez, port: http }, periodSeconds: 2, failureThreshold: 300 }

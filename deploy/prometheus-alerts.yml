@@ -1,67 +1,71 @@
-# Alerts for Prometheus, on the metrics of docs/metrics.md. `promtool check rules` accepts them.
+# Prometheus alerting rules for the metrics in docs/metrics.md. Validate changes with `promtool check rules`.
 groups:
   - name: firecloud
     rules:
-      - alert: FirecloudNodeSilent
+      - alert: FirecloudNodeDown
         expr: up{job="firecloud"} == 0
         for: 1m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.instance }} gives no metrics."
-          description: "One node may fail. Start it again; docs/runbook.md says what else there is to look at."
-      - alert: FirecloudRefuses
+          summary: "{{ $labels.instance }} is down or cannot be scraped."
+          description: "Check the node's log and restart the node if it is not running. See docs/runbook.md."
+      - alert: FirecloudNodeNotServing
         expr: firecloud_serving == 0
         for: 30s
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} reaches no quorum and refuses requests."
-          description: "Look at the links on the page of any node. The half with the master goes on."
-      - alert: FirecloudNoNodeToSpare
+          summary: "{{ $labels.instance }} has no quorum and is not serving requests."
+          description: "Run 'firecloud doctor', or check the links in the web UI. If the cluster is split in half, the half with the master keeps serving."
+      - alert: FirecloudNoFailureTolerance
         expr: min(firecloud_votes_spare) < 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "One more failure can stop the cluster."
+          summary: "Another member failure could stop the cluster."
+          description: "Restore or replace the unavailable members before you perform any maintenance."
       - alert: FirecloudMemberNotVoting
         expr: firecloud_member_voting == 0
         for: 5m
         labels: { severity: warning }
         annotations:
-          summary: "{{ $labels.firecloud_member }} does not vote, or is unreachable from {{ $labels.instance }}."
-          description: "Run firecloud doctor."
+          summary: "{{ $labels.firecloud_member }} is not voting or is unreachable from {{ $labels.instance }}."
+          description: "Run 'firecloud doctor' for a diagnosis."
       - alert: FirecloudMembershipChangeStalled
         expr: max(firecloud_members_changing) == 1
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "A membership change has been in progress for an hour."
-      - alert: FirecloudLinkCut
+          summary: "A membership change has been in progress for more than an hour."
+          description: "Run 'firecloud member list' to see what the change is waiting for."
+      - alert: FirecloudDirectLinkDown
         expr: firecloud_link_relays != 0
         for: 5m
         labels: { severity: warning }
         annotations:
           summary: "{{ $labels.instance }} has no direct link to {{ $labels.firecloud_member }}."
-          description: "Data goes through other nodes, or does not arrive (-1)."
+          description: "Traffic is relayed through other nodes, or there is no route if the value is -1. Check the network and firewalls."
       - alert: FirecloudDiskFull
         expr: firecloud_store_full == 1
         labels: { severity: critical }
         annotations:
-          summary: "The disk of {{ $labels.instance }} has no room for new values."
+          summary: "The disk of {{ $labels.instance }} is full, so the node cannot store new values."
+          description: "Free up disk space or move the data directory to a larger disk."
       - alert: FirecloudDiskNearlyFull
         expr: predict_linear(firecloud_store_free_bytes[6h], 86400) < 0 and firecloud_store_free_bytes >= 0
         for: 1h
         labels: { severity: warning }
         annotations:
-          summary: "The disk of {{ $labels.instance }} is full within a day."
-      - alert: FirecloudSlow
+          summary: "The disk of {{ $labels.instance }} is predicted to be full within 24 hours."
+      - alert: FirecloudHighRequestLatency
         expr: >
           histogram_quantile(0.99, sum by (instance, le) (rate(firecloud_operation_duration_seconds_bucket[5m]))) > 0.25
         for: 10m
         labels: { severity: warning }
         annotations:
-          summary: "One request in a hundred at {{ $labels.instance }} takes {{ $value | humanizeDuration }}."
-      - alert: FirecloudDiverged
+          summary: "The p99 request latency on {{ $labels.instance }} is {{ $value | humanizeDuration }}."
+      - alert: FirecloudReplicasDiverged
         expr: firecloud_records_divergent_total > 0
         labels: { severity: critical }
         annotations:
-          summary: "{{ $labels.instance }} found one version with two values: please report this bug."
+          summary: "{{ $labels.instance }} found replicas that store different values for the same version of a key."
+          description: "This is a bug. Save the node's log and report the problem."

@@ -4,32 +4,35 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>recover --force and bootstrap: an operator's word where the nodes may not decide by themselves.</summary>
+/// <summary>
+/// Defines the <c>recover --force</c> and <c>bootstrap</c> commands, with which an operator overrides the safety checks that
+/// block a node from recovering or from bootstrapping a cluster.
+/// </summary>
 internal static class AdminCommands
 {
     private static readonly Option<string> Node = new("--node")
     {
-        Description = "host:port of the node that shall do it.",
+        Description = "The address (host:port) of the node that executes the command.",
         Required = true,
         Validators = { result => ClientCommands.CheckNodes(result, [result.GetValueOrDefault<string>()]) },
     };
 
-    private static readonly Option<bool> Json = new("--json") { Description = "Print one JSON object." };
+    private static readonly Option<bool> Json = new("--json") { Description = "Print the result as a JSON object." };
 
     public static IEnumerable<Command> All()
     {
-        var force = new Option<bool>("--force") { Description = "Yes, data that only missing members hold may be lost." };
+        var force = new Option<bool>("--force") { Description = "Confirm that data stored only on unavailable members may be lost." };
         yield return Create(
             "recover",
-            "Make a node that lost its memory go on without a quorum of memory. Writes that were answered done may be lost, and keys may "
-                + "show older values. Only when the missing members will not come back.",
+            "Force a node that lost its state to complete its recovery without a quorum of intact members. Acknowledged writes may be lost, and keys may "
+                + "revert to older values. Use this command only if the unavailable members are permanently lost.",
             AdminOrder.ForceRecovery,
             force,
             ChangeTracker.Wait
         );
         yield return Create(
             "bootstrap",
-            "Found a new cluster at a node though not all members are there. Only when the missing members hold no older cluster.",
+            "Bootstrap a new cluster on a node even though some members are unavailable. Use this command only if the unavailable members hold no data from an existing cluster.",
             AdminOrder.Bootstrap
         );
     }
@@ -45,7 +48,7 @@ internal static class AdminCommands
             command.Validators.Add(result =>
             {
                 if (!result.GetValue(word))
-                    result.AddError($"{name} needs {word.Name}: {word.Description}");
+                    result.AddError($"The {name} command requires {word.Name}. {word.Description}");
             });
         }
         command.SetAction((parsed, stop) => ChangeTracker.RunAsync(parsed.GetValue(Json), () => RunAsync(parsed, order, stop)));

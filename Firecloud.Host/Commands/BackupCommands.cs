@@ -5,28 +5,31 @@ using Firecloud.Client.Backup;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>backup, restore, export, import: all keys of a running cluster.</summary>
+/// <summary>
+/// Defines the <c>backup</c>, <c>restore</c>, <c>export</c> and <c>import</c> commands, which copy all keys from or to a running
+/// cluster.
+/// </summary>
 internal static class BackupCommands
 {
-    private const string Standard = "-"; // the standard output or input
+    private const string Standard = "-"; // This file name selects standard input or standard output.
 
     public static IEnumerable<Command> All(Option<string[]> nodes, Option<bool> json) =>
         [Backup(nodes, json), Restore(nodes, json), Export(nodes, json), Import(nodes, json)];
 
     private static Command Backup(Option<string[]> nodes, Option<bool> json)
     {
-        var target = new Argument<string>("FOLDER|FILE")
+        var target = new Argument<string>("DIR|FILE")
         {
-            Description = "A folder that exists: the file gets a name by cluster and time. Or a file that does not.",
+            Description = "The backup file to create, or an existing directory. In a directory, the file is named after the cluster ID and the current time.",
         };
-        var command = Base("backup", "Save all keys of the running cluster to a file.", nodes, json, target);
+        var command = Base("backup", "Back up all keys of a running cluster to a file.", nodes, json, target);
         command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: false, async (client, progress) =>
                 {
                     var summary = await FirecloudBackup.BackupAsync(client, parsed.GetValue(target)!, progress, stop);
                     return () =>
                         Answered(
                             parsed.GetValue(json),
-                            $"{Printer.Count(summary.Records, "key")}, {Printer.Count(summary.Bytes, "byte")}, saved to {summary.File}",
+                            $"Saved {Printer.Count(summary.Records, "key")} ({Printer.Count(summary.Bytes, "byte")}) to {summary.File}",
                             summary
                         );
                 }));
@@ -35,14 +38,14 @@ internal static class BackupCommands
 
     private static Command Restore(Option<string[]> nodes, Option<bool> json)
     {
-        var file = new Argument<string>("FILE") { Description = "A backup." };
+        var file = new Argument<string>("FILE") { Description = "The backup file to restore." };
         var force = new Option<bool>("--force")
         {
-            Description = "Also into a cluster that holds keys: those of the same name are overwritten, others stay.",
+            Description = "Restore even if the cluster is not empty. Keys that are in the backup are overwritten, and other keys are kept.",
         };
         var command = Base(
             "restore",
-            "Write all keys of a backup to an empty running cluster. The file is checked before anything is written.",
+            "Restore a backup into an empty, running cluster. The file is verified before any key is written.",
             nodes,
             json,
             file
@@ -62,7 +65,7 @@ internal static class BackupCommands
                     return () =>
                         Answered(
                             parsed.GetValue(json),
-                            $"{Printer.Count(summary.Records, "key")}, {Printer.Count(summary.Bytes, "byte")}, restored from {summary.File}",
+                            $"Restored {Printer.Count(summary.Records, "key")} ({Printer.Count(summary.Bytes, "byte")}) from {summary.File}",
                             summary
                         );
                 }));
@@ -71,20 +74,21 @@ internal static class BackupCommands
 
     private static Command Export(Option<string[]> nodes, Option<bool> json)
     {
-        var file = new Argument<string>("FILE") { Description = "Where the lines go; - is the standard output." };
-        var command = Base("export", "Write all keys as JSON lines.", nodes, json, file);
+        var file = new Argument<string>("FILE") { Description = "The file to create, or - for standard output." };
+        var command = Base("export", "Export all keys in the JSON Lines format.", nodes, json, file);
         command.SetAction((parsed, stop) => RunAsync(parsed, nodes, json, isWriting: false, async (client, progress) =>
                 {
                     var name = parsed.GetValue(file)!;
                     var keys = await ExportAsync(client, name, progress, stop);
-                    // The standard output has the lines and nothing else.
+                    // Print no summary when exporting to standard output, because the summary would be mixed with the exported
+                    // data.
                     return () =>
                         name == Standard
                             ? ExitCodes.Done
                             : Printer.Answered(
                                 parsed.GetValue(json),
                                 ExitCodes.Done,
-                                $"{Printer.Count(keys, "key")} exported to {name}",
+                                $"Exported {Printer.Count(keys, "key")} to {name}",
                                 ("keys", keys)
                             );
                 }));
@@ -112,7 +116,8 @@ internal static class BackupCommands
         var path = Path.GetFullPath(name);
         if (Path.Exists(path))
             throw PartialFile.Exists(path);
-        using var file = new PartialFile(Path.GetDirectoryName(path)!); // half of the keys look like all of them
+        // Write to a temporary file first, because a truncated export cannot be distinguished from a complete export.
+        using var file = new PartialFile(Path.GetDirectoryName(path)!);
         var keys = await FirecloudLines.ExportAsync(client, file.Stream, progress, stop);
         file.Complete(path);
         return keys;
@@ -120,10 +125,10 @@ internal static class BackupCommands
 
     private static Command Import(Option<string[]> nodes, Option<bool> json)
     {
-        var file = new Argument<string>("FILE") { Description = "JSON lines, as export writes them; - is the standard input." };
+        var file = new Argument<string>("FILE") { Description = "A JSON Lines file created by the export command, or - for standard input." };
         var command = Base(
             "import",
-            "Put the key of every line. A file is checked before anything is written.",
+            "Import keys in the JSON Lines format. A file is validated before any key is written; standard input is not.",
             nodes,
             json,
             file
@@ -141,13 +146,13 @@ internal static class BackupCommands
                             .ImportAsync(client, input, parsed.GetValue(ignoreVersions), progress, stop)
                             .WaitAsync(stop);
                         return () =>
-                            Printer.Answered(parsed.GetValue(json), ExitCodes.Done, $"{keys} lines imported", ("lines", keys));
+                            Printer.Answered(parsed.GetValue(json), ExitCodes.Done, $"Imported {Printer.Count(keys, "line")}", ("lines", keys));
                     }
                     catch (ImportLineException e)
                     {
                         var (status, before, code) = input.CanSeek
-                            ? ("refused", "Nothing was written.", ExitCodes.BadInput)
-                            : ("unknown", "The lines before it were written.", ExitCodes.Unknown);
+                            ? ("refused", "No keys were written.", ExitCodes.BadInput)
+                            : ("unknown", "All preceding lines were imported.", ExitCodes.Unknown);
                         return () => Printer.Failure(status, $"{name}: {e.Message} {before}", parsed.GetValue(json), code);
                     }
                 }));
@@ -158,7 +163,7 @@ internal static class BackupCommands
     {
         var option = new Option<bool>("--ignore-versions")
         {
-            Description = "Do not raise the epoch. Versions and fencing tokens may then be lower than those of the old cluster.",
+            Description = "Do not advance the cluster epoch. New versions and fencing tokens may then be lower than those that the source cluster issued.",
         };
         command.Options.Add(option);
         return option;
@@ -201,19 +206,19 @@ internal static class BackupCommands
         }
         catch (IOException e) when (e is not NotPrintedException)
         {
-            return Failure("refused", $"The file can't be written or read: {e.Message}", ExitCodes.BadInput);
+            return Failure("refused", $"Failed to read or write the file: {e.Message}", ExitCodes.BadInput);
         }
         catch (FirecloudException e)
         {
             return e.MayHaveHappened
-                ? Failure("unknown", $"{e.Message} The cluster may have been changed in part.", ExitCodes.Unknown)
+                ? Failure("unknown", $"{e.Message} Some keys may have been written.", ExitCodes.Unknown)
                 : Failure("refused", e.Message, ExitCodes.Refused);
         }
         catch (OperationCanceledException)
         {
             return isWriting && isConnected
-                ? Failure("unknown", "It was cancelled; some keys may have been written.", ExitCodes.Unknown)
-                : Failure("refused", "It was cancelled.", ExitCodes.Refused);
+                ? Failure("unknown", "The command was canceled. Some keys may have been written.", ExitCodes.Unknown)
+                : Failure("refused", "The command was canceled.", ExitCodes.Refused);
         }
         return print();
     }
@@ -226,7 +231,7 @@ internal static class BackupCommands
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new BackupFileException($"{file} can't be opened: {e.Message}", e);
+            throw new BackupFileException($"Cannot open {file}: {e.Message}", e);
         }
     }
 

@@ -8,22 +8,24 @@ using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>The state of an accepted change, as one node's status shows it.</summary>
+/// <summary>The state of an accepted membership change or forced recovery, according to the status of one node.</summary>
 internal enum ChangeState
 {
     /// <summary>The change is in progress, or the status is too old to show its result.</summary>
     Pending,
 
-    /// <summary>The goal is reached.</summary>
+    /// <summary>The change completed successfully.</summary>
     Reached,
 
-    /// <summary>The change ended before its goal was reached.</summary>
+    /// <summary>The change was aborted, was superseded or failed before it completed.</summary>
     Abandoned,
 }
 
-/// <summary>The state of a change and a human-readable description of it.</summary>
-/// <param name="State">The state.</param>
-/// <param name="Detail">The description; null if the status contains no information about the change.</param>
+/// <summary>The state of a membership change or forced recovery, with a human-readable description.</summary>
+/// <param name="State">Whether the change is pending, complete or abandoned.</param>
+/// <param name="Detail">
+/// The human-readable description, or null if the node's status contains no information about the change.
+/// </param>
 internal readonly record struct ChangeProgress(ChangeState State, string? Detail = null);
 
 /// <summary>
@@ -36,10 +38,10 @@ internal static class ChangeTracker
     private static readonly TimeSpan MaxSilence = TimeSpan.FromSeconds(30);
 
     public static Option<int> Wait { get; } =
-        NumberOption.Create("--wait", "Seconds to wait for the goal before exiting with code 4", 1, 604_800, normal: 86_400);
+        NumberOption.Create("--wait", "The time to wait for the change to complete before exiting with code 4, in seconds", 1, 604_800, normal: 86_400);
 
-    /// <summary>Compares a node's status with the goal of a membership command.</summary>
-    /// <param name="request">The command.</param>
+    /// <summary>Determines the progress of a membership change by comparing a node's status with the target membership.</summary>
+    /// <param name="request">The membership command that started the change.</param>
     /// <param name="committed">The membership record that the command committed.</param>
     /// <param name="status">The status of any member.</param>
     public static ChangeProgress OfMembership(MemberRequest request, ConfigurationRecord committed, NodeStatus status)
@@ -57,7 +59,7 @@ internal static class ChangeTracker
         {
             return new ChangeProgress(
                 ChangeState.Abandoned,
-                $"The change was aborted or superseded. Its goal was {goal}; the members are now {actual}."
+                $"The membership change was aborted or superseded. The target membership was {goal}, but the current membership is {actual}."
             );
         }
         if (status is { Goal: null, Change: not null })
@@ -77,9 +79,11 @@ internal static class ChangeTracker
         : status.State == "failed" ? new ChangeProgress(ChangeState.Abandoned, $"The recovery failed. {status.Why}")
         : new ChangeProgress(ChangeState.Pending, status.Why);
 
-    /// <summary>Polls all members until one of them shows that the goal is reached.</summary>
-    /// <returns>The status of that member.</returns>
-    /// <exception cref="FirecloudException">The goal was not reached; the outcome is unknown.</exception>
+    /// <summary>Polls all members until the status of one member shows that the change is complete.</summary>
+    /// <returns>The first status that shows the completed change.</returns>
+    /// <exception cref="FirecloudException">
+    /// The change did not complete while this method waited, so its outcome is unknown.
+    /// </exception>
     public static async Task<NodeStatus> WaitAsync(
         FirecloudClient client,
         IReadOnlyList<string> nodes,
@@ -122,7 +126,7 @@ internal static class ChangeTracker
                     last
                 );
             }
-            throw Unfinished($"No member reported on the change for {MaxSilence.TotalSeconds:0} s", last);
+            throw Unfinished($"No member reported the state of the change for {MaxSilence.TotalSeconds:0} s", last);
 
             // Record progress as each status arrives rather than after all members have been polled, because an unresponsive
             // member delays the end of the polling round.
@@ -160,7 +164,7 @@ internal static class ChangeTracker
 
     private static FirecloudException Unfinished(string reason, string last) =>
         new(
-            $"{reason} (last state: {last}). The change was accepted and may still complete; see firecloud status.",
+            $"{reason} (last state: {last}). The change was accepted and may still complete. Run 'firecloud status' to check.",
             mayHaveHappened: true
         );
 }

@@ -7,7 +7,10 @@ using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>get, put, delete, cas, incr, status: one operation each, for people and scripts.</summary>
+/// <summary>
+/// Defines the client commands, such as <c>get</c>, <c>put</c>, <c>delete</c>, <c>cas</c> and <c>incr</c>, and the options that
+/// they share.
+/// </summary>
 internal static class ClientCommands
 {
     private static readonly string[] DefaultNodes = ["127.0.0.1:8808", "127.0.0.1:8809", "127.0.0.1:8810", "127.0.0.1:8811"];
@@ -15,7 +18,7 @@ internal static class ClientCommands
     private static readonly Option<string[]> Nodes = new("--node")
     {
         Description =
-            "host:port of a node, as in its settings; may be repeated. Default: FIRECLOUD_NODES, else 127.0.0.1:8808 to 8811.",
+            "The address (host:port) of a node, as listed in firecloud.members. Can be repeated. Defaults to FIRECLOUD_NODES, or to 127.0.0.1:8808 through 8811 if that variable is not set.",
         DefaultValueFactory = _ => NodesOfEnvironment(),
         Validators = { result => CheckNodes(result, result.GetValueOrDefault<string[]>()) },
     };
@@ -24,7 +27,7 @@ internal static class ClientCommands
 
     private static readonly Option<int> Timeout = new("--timeout")
     {
-        Description = "Milliseconds for the operation, 10 to 600000.",
+        Description = "The operation timeout in milliseconds (10 to 600000).",
         DefaultValueFactory = _ => 5000,
         Validators = { CheckTimeout },
     };
@@ -50,8 +53,8 @@ internal static class ClientCommands
     private static Command Get()
     {
         var key = KeyAndValue.Key();
-        var raw = new Option<bool>("--raw") { Description = "Print the value's bytes and nothing else, no end of line either." };
-        var command = Base("get", "Print a key's value. Exit code 1 when it is absent.", key);
+        var raw = new Option<bool>("--raw") { Description = "Print only the raw bytes of the value, without a trailing newline." };
+        var command = Base("get", "Get the value of a key. Exits with code 1 if the key does not exist.", key);
         command.Options.Add(raw);
         command.SetAction(
             (parsed, stop) =>
@@ -69,8 +72,8 @@ internal static class ClientCommands
     private static Command Put()
     {
         var (key, value) = (KeyAndValue.Key(), KeyAndValue.Value());
-        var old = new Option<bool>("--old") { Description = "Print the value before." };
-        var command = Base("put", "Set a key.", key, value);
+        var old = new Option<bool>("--old") { Description = "Print the previous value." };
+        var command = Base("put", "Set the value of a key.", key, value);
         KeyAndValue.AddValueTo(command, value);
         command.Options.Add(old);
         command.SetAction((parsed, stop) => RunAsync(parsed, async (client, time) =>
@@ -92,8 +95,8 @@ internal static class ClientCommands
     private static Command Delete()
     {
         var key = KeyAndValue.Key();
-        var old = new Option<bool>("--old") { Description = "Print the value before. Exit code 1 when there was none." };
-        var command = Base("delete", "Remove a key.", key);
+        var old = new Option<bool>("--old") { Description = "Print the previous value. Exits with code 1 if the key did not exist." };
+        var command = Base("delete", "Delete a key.", key);
         command.Options.Add(old);
         command.SetAction(
             (parsed, stop) =>
@@ -112,16 +115,16 @@ internal static class ClientCommands
     private static Command CompareAndSet()
     {
         var (key, value) = (KeyAndValue.Key(), KeyAndValue.Value());
-        var expected = new Option<string?>("--expected") { Description = "The value that must be there." };
+        var expected = new Option<string?>("--expected") { Description = "Require the key to have this value." };
         var version = new Option<string?>("--version-is")
         {
-            Description = "The version that must be there, as get prints it; none for an absent key.",
+            Description = "Require the key to have this version, as printed by 'get --json'. Use 'none' for a key that does not exist.",
         };
-        var absent = new Option<bool>("--absent") { Description = "The key must be absent." };
-        var delete = new Option<bool>("--delete") { Description = "Remove the key instead of setting it." };
+        var absent = new Option<bool>("--absent") { Description = "Require that the key does not exist." };
+        var delete = new Option<bool>("--delete") { Description = "Delete the key instead of setting a value." };
         var command = Base(
             "cas",
-            "Set a key if its value or version is the expected one. Exit code 1 when it is not.",
+            "Set a key only if it has the expected value or version (compare-and-set). Exits with code 1 if the comparison fails.",
             key,
             value
         );
@@ -137,9 +140,9 @@ internal static class ClientCommands
                 result.GetValue(absent),
             };
             if (conditions.Count(c => c) != 1)
-                result.AddError("Say one of --expected VALUE, --version-is VERSION, --absent.");
+                result.AddError("Specify exactly one of --expected VALUE, --version-is VERSION and --absent.");
             if (result.GetValue(version) is { } text && !EntryVersion.TryParse(text, out _))
-                result.AddError($"'{text}' is not a version; copy it from get --json.");
+                result.AddError($"'{text}' is not a valid version. Use the version that 'firecloud get --json' prints.");
         });
         command.SetAction((parsed, stop) => RunAsync(parsed, async (client, time) =>
                 {
@@ -156,8 +159,8 @@ internal static class ClientCommands
     private static Command Increment()
     {
         var key = KeyAndValue.Key();
-        var delta = new Argument<long>("DELTA") { Description = "What to add.", DefaultValueFactory = _ => 1 };
-        var command = Base("incr", "Add to a whole number; an absent key counts as 0.", key, delta);
+        var delta = new Argument<long>("DELTA") { Description = "The amount to add. Can be negative.", DefaultValueFactory = _ => 1 };
+        var command = Base("incr", "Increment the integer value of a key. A key that does not exist is treated as 0.", key, delta);
         command.SetAction(
             (parsed, stop) =>
                 RunAsync(parsed, async (client, time) =>
@@ -173,7 +176,7 @@ internal static class ClientCommands
     private static Command TimeToLive()
     {
         var key = KeyAndValue.Key();
-        var command = Base("ttl", "Print how many seconds a key has left, or 'never'. Exit code 1 when it is absent.", key);
+        var command = Base("ttl", "Print the remaining time to live of a key in seconds, or 'never' if the key does not expire. Exits with code 1 if the key does not exist.", key);
         command.SetAction(
             (parsed, stop) =>
                 RunAsync(parsed, async (client, time) =>
@@ -197,7 +200,7 @@ internal static class ClientCommands
         return command;
     }
 
-    /// <summary>Adds what says which nodes to ask, and how.</summary>
+    /// <summary>Adds the connection options (node addresses, timeout and secret) to a command.</summary>
     public static Command AddOptionsTo(Command command)
     {
         command.Options.Add(Nodes);
@@ -206,8 +209,8 @@ internal static class ClientCommands
         return command;
     }
 
-    /// <summary>Connects as the options say, and runs a command.</summary>
-    /// <returns>Its exit code, or that of what went wrong.</returns>
+    /// <summary>Connects to the cluster with the connection options from the command line, and runs a command.</summary>
+    /// <returns>The exit code of the command, or the exit code for the error that occurred.</returns>
     public static async Task<int> RunAsync(ParseResult parsed, Func<FirecloudClient, TimeSpan, Task<int>> run)
     {
         try
@@ -234,11 +237,13 @@ internal static class ClientCommands
         }
     }
 
-    /// <summary>Adds an error for every text that is not an address.</summary>
+    /// <summary>
+    /// Adds a parse error if the list of nodes is empty, and for each entry that is not a valid host:port address.
+    /// </summary>
     public static void CheckNodes(OptionResult result, string[] nodes)
     {
         if (nodes.Length == 0)
-            result.AddError("No node was named; give --node host:port, or set FIRECLOUD_NODES.");
+            result.AddError("No node address was specified. Use --node host:port or set FIRECLOUD_NODES.");
         foreach (var node in nodes)
         {
             if (HostPort.WhyNone(node, out _, out _) is { } wrong)
@@ -248,10 +253,10 @@ internal static class ClientCommands
 
     private static void CheckTimeout(OptionResult result)
     {
-        // What is not a number at all is said by the parser.
+        // Skip values that are not integers, because the parser already reports them.
         if (result.Tokens.Count == 0 || !int.TryParse(result.Tokens[0].Value, out var time) || time is >= 10 and <= 600_000)
             return;
-        result.AddError($"--timeout {time}: 10 to 600000 milliseconds are allowed.");
+        result.AddError($"--timeout {time} is out of range. Specify 10 to 600000 milliseconds.");
     }
 
     private static string[] NodesOfEnvironment() =>

@@ -11,7 +11,7 @@ namespace Firecloud.Host.Commands;
 internal static class CommandLine
 {
     private const string EndOfOptions = "--";
-    private const string Remedy = "To pass it as data, put it after --, for example: firecloud put -- KEY -VALUE.";
+    private const string Remedy = "To pass it as a key or value, put it after --, for example: firecloud put -- KEY -VALUE.";
 
     // These arguments and options accept the empty string as data. For all others, an empty string is rejected as a missing name
     // or path.
@@ -26,8 +26,8 @@ internal static class CommandLine
         if (args.FirstOrDefault(a => a.Contains('\uFFFD', StringComparison.Ordinal)) is { } lost)
         {
             throw new BadInputException(
-                $"'{lost}' is not UTF-8 text. Give a value's bytes with --stdin, a key's with --key-base64, "
-                    + "and the argument of a program that lock runs in an environment variable."
+                $"'{lost}' is not valid UTF-8. Use --stdin for a binary value and --key-base64 for a binary key. "
+                    + "To pass binary data to a program that the lock command runs, use an environment variable."
             );
         }
         var isCompletion = args is [var first, _] && first.StartsWith("[suggest:", StringComparison.Ordinal);
@@ -88,21 +88,22 @@ internal static class CommandLine
                 "The command to run must follow --: firecloud lock NAME [OPTIONS] -- COMMAND [ARGUMENTS]."
             );
         if (i == args.Length - 1)
-            throw new BadInputException("'--' ends the options, but no argument follows it. To pass it as data, write it twice.");
+            throw new BadInputException("'--' marks the end of the options, but no argument follows it. To pass '--' as a key or value, specify it twice.");
         operands.AddRange(args.Skip(i + 1));
         for (var n = 0; n < operands.Count && command.Arguments.Count > 0; n++)
             CheckNotEmpty(command.Arguments[Math.Min(n, command.Arguments.Count - 1)].Name, operands[n]);
         return operands.Count == 0 ? [.. path, .. options] : [.. path, .. options, EndOfOptions, .. operands];
     }
 
-    // Reads "--flag", "--name value" or "--name=value", and leaves the index on the last word that it used.
+    // Reads an option of the form "--flag", "--name value" or "--name=value". On return, the index points to the last argument
+    // that was consumed.
     private static string[] ReadOption(Command command, string[] args, ref int index)
     {
         var parts = args[index].Split('=', 2);
         var option = command.Options.FirstOrDefault(o => HasName(o, parts[0]))
-            ?? throw new BadInputException($"'{args[index]}' is not an option of this command. {Remedy}");
+            ?? throw new BadInputException($"Unknown option '{args[index]}'. {Remedy}");
         if (option.ValueType == typeof(bool) || option.Arity.MaximumNumberOfValues == 0)
-            return parts.Length == 1 ? [option.Name] : throw new BadInputException($"{option.Name} takes no value. {Remedy}");
+            return parts.Length == 1 ? [option.Name] : throw new BadInputException($"{option.Name} does not take a value. {Remedy}");
         if (parts.Length == 1 && ++index == args.Length)
             throw new BadInputException($"{option.Name} requires a value.");
         var value = parts.Length == 1 ? args[index] : parts[1];
@@ -115,6 +116,6 @@ internal static class CommandLine
     private static void CheckNotEmpty(string name, string value)
     {
         if (value.Length == 0 && !MayBeEmpty.Contains(name))
-            throw new BadInputException($"{name} is empty. Give it at least one character.");
+            throw new BadInputException($"{name} must not be empty.");
     }
 }

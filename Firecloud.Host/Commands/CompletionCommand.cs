@@ -2,7 +2,10 @@ using System.CommandLine;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>completion: what a shell needs to complete commands and options. It asks this program at each TAB.</summary>
+/// <summary>
+/// Defines the <c>completion</c> command, which prints a shell completion script. The script calls this program for suggestions
+/// each time the user presses Tab.
+/// </summary>
 internal static class CompletionCommand
 {
     private const string Bash = """
@@ -46,11 +49,11 @@ internal static class CompletionCommand
 
     public static Command Create()
     {
-        var shell = new Argument<string>("SHELL") { Description = "bash, zsh, fish or pwsh." };
+        var shell = new Argument<string>("SHELL") { Description = "The shell: bash, zsh, fish or pwsh." };
         shell.AcceptOnlyFromAmong("bash", "zsh", "fish", "pwsh");
         var command = new Command(
             "completion",
-            "Print what makes a shell complete firecloud's commands and options; its first line says how."
+            "Print a shell completion script. The first line of the script shows how to load it."
         );
         command.Arguments.Add(shell);
         command.SetAction(parsed =>

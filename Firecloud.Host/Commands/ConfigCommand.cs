@@ -9,13 +9,15 @@ using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>config: with which settings a node would run, and where each comes from.</summary>
+/// <summary>
+/// Defines the <c>config</c> command, which prints the effective settings of a node and the source of each setting.
+/// </summary>
 internal static partial class ConfigCommand
 {
     private const string Hidden = "***";
     private const string Default = "default";
 
-    // Texts and lists of them; a file's name is none of them.
+    // The settings whose values are secrets and must be redacted. A "file:" reference is not a secret and is printed.
     private static readonly string[] Secret = ["akka.remote.firecloud-udp.secrets", "akka.remote.firecloud-udp.client-secrets"];
 
     private static readonly string[] Derived =
@@ -29,7 +31,7 @@ internal static partial class ConfigCommand
     {
         var command = new Command(
             "config",
-            "Print every setting that a node started like this would have, as HOCON, and where it comes from. Secrets are hidden."
+            "Print the effective node configuration as HOCON, with the source of each setting. Secrets are redacted."
         );
         NodeOptions.AddTo(command);
         command.SetAction(parsed =>
@@ -43,8 +45,8 @@ internal static partial class ConfigCommand
         return command;
     }
 
-    /// <summary>One line for each setting.</summary>
-    /// <param name="layers">The strongest first.</param>
+    /// <summary>Formats each effective setting as one line of HOCON, followed by a comment that names its source.</summary>
+    /// <param name="layers">The configuration sources, highest precedence first.</param>
     public static IEnumerable<string> Lines(IReadOnlyList<SettingsLayer> layers)
     {
         var given = layers.Select(l => (l.Source, Paths: Leaves(l.Values).Select(s => s.Path).ToHashSet())).ToList();
@@ -52,7 +54,8 @@ internal static partial class ConfigCommand
         foreach (var (path, value) in Leaves(all).OrderBy(s => s.Path, StringComparer.Ordinal))
         {
             var source = given.Find(l => l.Paths.Contains(path)).Source ?? Default;
-            // What the node takes from firecloud.members.
+            // Omit the defaults of the transport settings that the node derives from firecloud.members, because those defaults
+            // are never used.
             if (source == Default && Derived.Contains(path))
                 continue;
             yield return $"{$"{path} = {Text(path, value)}", -70} # {source}";
@@ -65,7 +68,7 @@ internal static partial class ConfigCommand
     private static string Text(string path, HoconValue value)
     {
         if (value.IsObject())
-            return Hidden; // a client's secret with its name
+            return Hidden; // An object here is a named client secret.
         if (value.IsString())
             return Shown(path, value.GetString());
         return $"[{string.Join(", ", SettingTypes.Items(value).Select(item => Text(path, item)))}]";
@@ -75,7 +78,7 @@ internal static partial class ConfigCommand
     {
         if (Secret.Contains(path) && !text.StartsWith("file:", StringComparison.Ordinal))
             return Hidden;
-        // NAME HASH RIGHTS [PREFIX …]
+        // A user entry has the form NAME HASH RIGHTS [PREFIX ...]. Redact the password hash.
         if (
             path == "firecloud.resp.users"
             && text.Split(' ', StringSplitOptions.RemoveEmptyEntries) is [var name, _, .. var rights]

@@ -5,18 +5,21 @@ using Firecloud.Host.Doctor;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>doctor: what is wrong, and what to do.</summary>
+/// <summary>
+/// Defines the <c>doctor</c> command, which diagnoses problems of a cluster or of the local machine and suggests a remedy for
+/// each problem.
+/// </summary>
 internal static class DoctorCommand
 {
     public static Command Create(Option<string[]> nodes, Option<bool> json)
     {
         var config = new Option<string?>("--config")
         {
-            Description = "Check whether a node with this configuration can start on this machine. Nothing is changed.",
+            Description = "Check whether a node with this configuration file can start on this machine. The check makes no changes.",
             HelpName = "FILE",
         };
         var command = ClientCommands.AddOptionsTo(
-            new Command("doctor", "Say what is wrong with a cluster and what to do. Exit code 1 when something is.")
+            new Command("doctor", "Diagnose cluster problems and suggest remedies. Exits with code 1 if a problem is found.")
         );
         command.Options.Add(json);
         command.Options.Add(config);
@@ -68,7 +71,7 @@ internal static class DoctorCommand
             foreach (var finding in findings)
                 Console.WriteLine($"{finding.Where}  {finding.What}\n  {finding.Remedy}");
             if (findings.Count == 0)
-                Console.WriteLine("Nothing is wrong.");
+                Console.WriteLine("No problems found.");
         }
         return findings.Count == 0 ? ExitCodes.Done : ExitCodes.No;
     }

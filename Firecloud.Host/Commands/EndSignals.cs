@@ -9,7 +9,7 @@ internal sealed class EndSignals : IDisposable
     private readonly TaskCompletionSource _asked = new(TaskCreationOptions.RunContinuationsAsynchronously);
     private readonly PosixSignalRegistration[] _registrations;
 
-    /// <param name="onSignal">Receives the number of every signal.</param>
+    /// <param name="onSignal">An optional callback that is invoked with the signal number for every signal.</param>
     public EndSignals(Action<int>? onSignal = null) =>
         _registrations = [
             Register(PosixSignal.SIGTERM, Libc.SigTerm, onSignal),
@@ -18,7 +18,7 @@ internal sealed class EndSignals : IDisposable
             Register(PosixSignal.SIGHUP, Libc.SigHup, onSignal),
         ];
 
-    /// <summary>Ends with the first signal.</summary>
+    /// <summary>Gets a task that completes when the first termination signal arrives.</summary>
     public Task Asked => _asked.Task;
 
     public void Dispose()

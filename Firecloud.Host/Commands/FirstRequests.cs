@@ -5,15 +5,18 @@ using Firecloud.Protocol;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// A node's first requests run code for the first time, which takes up to a tenth of a second: more than some clients wait. So a
-/// node asks itself first, and does not say that it serves before it has answered.
+/// Warms up a node by sending it one request of each kind before the node reports that it is serving. The first requests take up
+/// to 100 ms because their code runs for the first time, which exceeds the timeout of some clients.
 /// </summary>
 internal static class FirstRequests
 {
     private const int TimeoutMs = 2000;
     private const long KeptMs = 1000;
 
-    /// <summary>Ends when each kind of request was answered, be it by a refusal that only an operator can change.</summary>
+    /// <summary>
+    /// Runs the warm-up requests. A request is retried while the node has no quorum or is not ready; any other result, including
+    /// a refusal, is final.
+    /// </summary>
     public static async Task RunAsync(FirecloudNode node)
     {
         node.IsWarmingUp = true;

@@ -4,16 +4,22 @@ using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>A machine that starts may know its own name a little later than its services.</summary>
+/// <summary>
+/// Waits for host name resolution at startup, because a machine that is booting may start its services before its own name
+/// resolves.
+/// </summary>
 internal static class HostNames
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(20);
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
-    /// <summary>Waits until a name has an address, at most 20 s. What is wrong with it then is said by who needs it.</summary>
-    /// <param name="host">The name, or an address.</param>
-    /// <param name="log">Hears when it has to wait.</param>
-    /// <param name="end">Ends the waiting.</param>
+    /// <summary>
+    /// Waits up to 20 s for a host name to resolve to an IPv4 address. This method does not throw on timeout, because the
+    /// transport reports the error when it binds.
+    /// </summary>
+    /// <param name="host">The host name or IP address to resolve.</param>
+    /// <param name="log">The logger that receives a warning if the first attempt fails.</param>
+    /// <param name="end">A token that cancels the wait.</param>
     public static async Task UntilKnownAsync(string host, ILogger log, CancellationToken end)
     {
         for (var waited = TimeSpan.Zero; waited < Patience && !end.IsCancellationRequested; waited += Pause)
@@ -29,7 +35,7 @@ internal static class HostNames
                 {
                     log.LogWarning(
                         324,
-                        "The name {Host} has no address yet ({Why}); this is tried for {Seconds} s.",
+                        "Cannot resolve the host name {Host} ({Reason}). Retrying for up to {Seconds} s.",
                         host,
                         e.Message,
                         Patience.TotalSeconds

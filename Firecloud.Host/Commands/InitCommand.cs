@@ -8,33 +8,35 @@ using Firecloud.Transport;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>init: settings and a secret for each machine of a new cluster.</summary>
+/// <summary>
+/// Defines the <c>init</c> command, which generates the configuration file and the secret for each machine of a new cluster.
+/// </summary>
 internal static class InitCommand
 {
     private const int DefaultPort = 8808;
 
-    private static readonly Argument<string> Folder = new("FOLDER")
+    private static readonly Argument<string> Folder = new("DIR")
     {
-        Description = "Where to write them. It must not exist, or be empty.",
+        Description = "The output directory. It must be empty or not exist.",
     };
 
     private static readonly Argument<string[]> Machines = new("MACHINE …")
     {
         Description =
-            $"host or host:port of each, as the machines know each other. Without a port: {DefaultPort}. The first is the master.",
+            $"The address (host or host:port) of each machine, as reachable from the other machines. The default port is {DefaultPort}. The first machine is the master, which breaks ties if the number of machines is even.",
         Arity = ArgumentArity.OneOrMore,
     };
 
     private static readonly Option<string> Data = new("--data")
     {
-        Description = "The folder for the records on each machine.",
-        HelpName = "FOLDER",
+        Description = "The data directory on each machine.",
+        HelpName = "DIR",
         DefaultValueFactory = _ => "/var/lib/firecloud/node-{node}",
     };
 
     private static readonly Option<string?> SecretFile = new("--secret-file")
     {
-        Description = "The members' secret. Default: a new one.",
+        Description = "The file that contains the cluster secret shared by all members. By default, a new secret is generated.",
         HelpName = "FILE",
     };
 
@@ -42,7 +44,7 @@ internal static class InitCommand
     {
         var command = new Command(
             "init",
-            "Write the settings of a new cluster. Each machine gets a directory with firecloud.conf, secret and admin-password; copy it to /etc/firecloud."
+            "Generate the configuration for a new cluster. For each machine, this creates a directory with the files firecloud.conf, secret and admin-password. Copy the files to /etc/firecloud on that machine."
         );
         command.Arguments.Add(Folder);
         command.Arguments.Add(Machines);
@@ -81,7 +83,7 @@ internal static class InitCommand
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            Printer.Error($"The incomplete files could not be deleted: {e.Message}");
+            Printer.Error($"Failed to delete the incomplete output: {e.Message}");
             return false;
         }
     }
@@ -89,7 +91,7 @@ internal static class InitCommand
     private static List<Member> Members(string[] machines)
     {
         if (machines.Length > Votes.MaxMembers)
-            throw new ConfigurationException($"{machines.Length} machines were given; 1 to {Votes.MaxMembers} are allowed.");
+            throw new ConfigurationException($"Too many machines ({machines.Length}). A cluster can have 1 to {Votes.MaxMembers} members.");
         var members = new List<Member>();
         foreach (var machine in machines)
         {
@@ -97,10 +99,10 @@ internal static class InitCommand
             if (HostPort.WhyNone(address, out var host, out var port) is { } wrong)
                 throw new ConfigurationException(wrong);
             if (!HostPort.IsHost(host))
-                throw new ConfigurationException($"'{host}' is no name of a machine.");
+                throw new ConfigurationException($"'{host}' is not a valid host name or IP address.");
             var member = new Member(host, port);
             if (members.Contains(member))
-                throw new ConfigurationException($"{member} was given twice; every machine needs its own address.");
+                throw new ConfigurationException($"The address {member} is specified more than once. Each machine must have a unique address.");
             members.Add(member);
         }
         return members;
@@ -110,7 +112,8 @@ internal static class InitCommand
     {
         if (file is null)
             return Secrets.New() + "\n";
-        _ = Secrets.ForClients($"file:{file}"); // refuses weak ones
+        // This call validates the secret and throws if the secret is too weak.
+        _ = Secrets.ForClients($"file:{file}");
         return File.ReadAllText(file);
     }
 
@@ -124,15 +127,16 @@ internal static class InitCommand
     )
     {
         if (Directory.Exists(folder) && Directory.EnumerateFileSystemEntries(folder).Any())
-            throw new ConfigurationException($"{folder} is not empty; name a new folder, or delete what is in it.");
-        // A master breaks ties, which an odd number of members does not have.
+            throw new ConfigurationException($"The directory {folder} is not empty. Specify a different directory or delete its contents.");
+        // Give the first member a second vote to break ties, but only if the number of members is even, because an odd number
+        // cannot tie.
         var votes = members.Select((_, i) => i == 0 && members.Count % 2 == 0 ? 2 : 1);
         var areHostsEnough = members.Select(m => m.Host).Distinct().Count() == members.Count;
         var password = RandomNumberGenerator.GetHexString(32, lowercase: true);
         var hash = PasswordHash.Create(password);
         for (var i = 0; i < members.Count; i++)
         {
-            // As it was written, so that scripts find it.
+            // Name the directory after the host exactly as the user typed it, so that scripts can predict the name.
             var machine = Path.Combine(
                 folder,
                 areHostsEnough ? machines[i].Split(':')[0] : $"{members[i].Host}-{members[i].Port}"
@@ -144,19 +148,19 @@ internal static class InitCommand
             File.WriteAllText(
                 Path.Combine(machine, "firecloud.conf"),
                 $$"""
-                # All settings with their defaults: firecloud config --config firecloud.conf
+                # To print all settings, including defaults, run: firecloud config --config firecloud.conf
                 akka.remote.firecloud-udp.secrets = ["file:/etc/firecloud/secret"]
-                # Applications use the secret that `firecloud client-secret` prints. Replace this line with client-secrets to give each its own.
+                # Applications use the secret that `firecloud client-secret` prints. To give each application its own secret, replace this line with client-secrets.
                 akka.remote.firecloud-udp.derived-client-secret = on
                 firecloud {
-                  # This machine's place in the list, from 0. All other lines are the same on every machine.
+                  # The zero-based index of this machine in the members list. All other lines are identical on every machine.
                   node = {{i}}
                   members = [{{string.Join(", ", members.Select(m => $"\"{m}\""))}}]
                   votes = [{{string.Join(", ", votes)}}]
                   storage.data-dir = {{ClientSystem.Quoted(data)}}
-                  # Users of HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
+                  # The users for HTTP and the Redis protocol. The password of admin is in the file admin-password, which the node does not read.
                   resp.users = ["admin {{hash}} admin"]
-                  # The web page, metrics and health probes. Use *:9808 and resp.tls to serve other machines.
+                  # The listen address for the web UI, metrics and health probes. To allow remote access, use *:9808 and configure resp.tls.
                   http.listen = "127.0.0.1:9808"
                 }
 

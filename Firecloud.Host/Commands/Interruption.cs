@@ -2,7 +2,7 @@ using Firecloud.Host.Jobs;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Turns termination signals into the cancellation of the one client command that this process runs.</summary>
+/// <summary>Converts termination signals into the cancellation of the client command that this process is running.</summary>
 internal static class Interruption
 {
     private static readonly TimeSpan CleanupTimeout = TimeSpan.FromSeconds(3);
@@ -15,7 +15,7 @@ internal static class Interruption
     private static int _signal;
     private static bool _callerMissedCtrlC;
 
-    /// <summary>Cancelled by the first signal.</summary>
+    /// <summary>Gets a token that is canceled when the first termination signal arrives.</summary>
     public static CancellationToken Token => Cancellation.Token;
 
     /// <summary>Runs a command and returns the exit code of the process.</summary>
@@ -55,7 +55,9 @@ internal static class Interruption
         return code;
     }
 
-    /// <summary>Passes all later signals to a handler. They no longer cancel the command or limit its time.</summary>
+    /// <summary>
+    /// Forwards all subsequent signals to a handler. Forwarded signals neither cancel the command nor start the cleanup timeout.
+    /// </summary>
     /// <exception cref="OperationCanceledException">A signal has already arrived.</exception>
     public static void ForwardTo(Action<int> handler)
     {

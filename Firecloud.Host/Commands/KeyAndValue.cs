@@ -3,41 +3,45 @@ using Firecloud.Client;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>KEY and VALUE on the command line, and the ways for bytes that are no text.</summary>
+/// <summary>
+/// Defines the KEY and VALUE arguments of the client commands, and the options for passing binary keys and values.
+/// </summary>
 internal static class KeyAndValue
 {
-    private const int LongestValue = 8 << 20; // the highest that firecloud.limits.value can be
+    private const int LongestValue = 8 << 20; // The largest allowed value of firecloud.limits.value.
 
     private static readonly Option<bool> IsBase64 = new("--key-base64")
     {
-        Description = "KEY is base64: for keys that are not UTF-8 text.",
+        Description = "Decode KEY as Base64. Use this option for keys that are not valid UTF-8.",
     };
 
     private static readonly Option<bool> FromInput = new("--stdin")
     {
-        Description = "Take the value from the standard input, all its bytes as they are.",
+        Description = "Read the value from standard input as raw bytes.",
     };
 
-    public static Argument<string> Key() => new("KEY") { Description = "The key, as UTF-8." };
+    public static Argument<string> Key() => new("KEY") { Description = "The key, as UTF-8 text." };
 
     public static Argument<string?> Value() =>
-        new("VALUE") { Description = "The value, as UTF-8; or --stdin.", Arity = ArgumentArity.ZeroOrOne };
+        new("VALUE") { Description = "The value, as UTF-8 text. Omit it when using --stdin.", Arity = ArgumentArity.ZeroOrOne };
 
-    /// <summary>Adds the options that go with a key.</summary>
+    /// <summary>Adds the <c>--key-base64</c> option and its validation to a command.</summary>
     public static void AddKeyTo(Command command, Argument<string> key)
     {
         command.Options.Add(IsBase64);
         command.Validators.Add(result =>
         {
             if (result.GetValue(IsBase64) && TryDecode(result.GetValue(key) ?? "") is null)
-                result.AddError($"--key-base64: '{result.GetValue(key)}' is not base64.");
+                result.AddError($"The key '{result.GetValue(key)}' is not valid Base64, which --key-base64 requires.");
         });
     }
 
-    /// <summary>Adds the options that go with a value.</summary>
-    /// <param name="command">Where.</param>
-    /// <param name="value">Its argument.</param>
-    /// <param name="instead">An option that stands for no value; null where one must be given.</param>
+    /// <summary>
+    /// Adds the <c>--stdin</c> option to a command, and validates that exactly one source for the value is specified.
+    /// </summary>
+    /// <param name="command">The command to add the option to.</param>
+    /// <param name="value">The VALUE argument of the command.</param>
+    /// <param name="instead">An option that replaces the value, such as <c>--delete</c>, or null if a value is required.</param>
     public static void AddValueTo(Command command, Argument<string?> value, Option<bool>? instead = null)
     {
         command.Options.Add(FromInput);
@@ -50,7 +54,7 @@ internal static class KeyAndValue
                 instead is not null && result.GetValue(instead),
             };
             if (given.Count(g => g) != 1)
-                result.AddError($"Give one of VALUE, --stdin{(instead is null ? "" : $", {instead.Name}")}.");
+                result.AddError($"Specify exactly one of: VALUE, --stdin{(instead is null ? "" : $", {instead.Name}")}.");
         });
     }
 
@@ -60,8 +64,10 @@ internal static class KeyAndValue
         return parsed.GetValue(IsBase64) ? TryDecode(text)! : text;
     }
 
-    /// <summary>The value; null where an option stands for none.</summary>
-    /// <exception cref="BadInputException">The input is longer than any value may be.</exception>
+    /// <summary>
+    /// Returns the value from the VALUE argument or from standard input, or null if the command line specifies no value.
+    /// </summary>
+    /// <exception cref="BadInputException">Standard input cannot be read, or exceeds the maximum value size.</exception>
     public static async Task<StoreValue?> ReadAsync(ParseResult parsed, Argument<string?> value, CancellationToken stop)
     {
         if (!parsed.GetValue(FromInput))
@@ -72,7 +78,7 @@ internal static class KeyAndValue
         return length <= LongestValue
             ? StoreValue.FromByteArray(bytes[..length])
             : throw new BadInputException(
-                $"The standard input has more than {LongestValue} bytes; no value is longer. Nothing was written."
+                $"Standard input exceeds the maximum value size of {LongestValue} bytes. The key was not written."
             );
     }
 
@@ -85,7 +91,7 @@ internal static class KeyAndValue
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            throw new BadInputException($"The standard input cannot be read: {e.Message}. Nothing was written.");
+            throw new BadInputException($"Failed to read standard input: {e.Message}. The key was not written.");
         }
     }
 
@@ -96,5 +102,5 @@ internal static class KeyAndValue
     }
 }
 
-/// <summary>What the command was given can't be used; the message says why.</summary>
+/// <summary>Thrown when the arguments or the input of a command are invalid. The message is shown to the user.</summary>
 internal sealed class BadInputException(string message) : Exception(message);

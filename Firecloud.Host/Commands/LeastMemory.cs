@@ -1,19 +1,22 @@
 namespace Firecloud.Host.Commands;
 
-/// <summary>A node with too little memory would start, and be killed by the system under its first load.</summary>
+/// <summary>
+/// Checks at startup that enough memory is available. Without this check, a node with too little memory would start and then be
+/// killed by the operating system under load.
+/// </summary>
 internal static class LeastMemory
 {
     private const long MiB = 1 << 20;
 
-    // The runtime takes three quarters of what a container allows for its heap, and says that: 192 MiB of 256. With 256 MiB a
-    // node works under load, with 192 MiB it is killed.
+    // In a container, the runtime limits its heap to 75% of the memory limit, for example to 192 MiB of 256 MiB. A node runs
+    // under load with a container limit of 256 MiB, but is killed with a limit of 192 MiB.
     private const long LeastHeap = 160 * MiB;
 
-    /// <summary>What is wrong, or null.</summary>
-    /// <param name="heapBytes">What the runtime may use for its heap.</param>
+    /// <summary>Returns an error message if the heap limit is too low, or null if the limit is sufficient.</summary>
+    /// <param name="heapBytes">The maximum heap size that the runtime may use, in bytes.</param>
     public static string? Fault(long heapBytes) =>
         heapBytes >= LeastHeap
             ? null
-            : $"a node needs 256 MiB of memory, and here the runtime may use {heapBytes / MiB} MiB of at least {LeastHeap / MiB} MiB. Raise the limit of the container "
-                + "(or DOTNET_GCHeapHardLimit).";
+            : $"Insufficient memory. A node requires 256 MiB, including a heap of at least {LeastHeap / MiB} MiB, but the heap is limited to {heapBytes / MiB} MiB. Increase the memory limit of the container "
+                + "or DOTNET_GCHeapHardLimit.";
 }

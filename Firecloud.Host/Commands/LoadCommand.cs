@@ -7,7 +7,7 @@ using HdrHistogram;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>load: how fast a cluster answers.</summary>
+/// <summary>Defines the <c>load</c> command, which measures the throughput and latency of a cluster.</summary>
 internal static class LoadCommand
 {
     private const int Keys = 1000;
@@ -16,13 +16,13 @@ internal static class LoadCommand
 
     public static Command Create()
     {
-        var seconds = NumberOption.Create("--seconds", "Seconds", 1, 3600, normal: 10);
-        var callers = NumberOption.Create("--callers", "How many ask at one time", 1, 4096, normal: 64);
-        var bytes = NumberOption.Create("--bytes", "Length of the values", 0, 1 << 20, normal: 100);
+        var seconds = NumberOption.Create("--seconds", "The duration of the test in seconds", 1, 3600, normal: 10);
+        var callers = NumberOption.Create("--callers", "The number of concurrent requests", 1, 4096, normal: 64);
+        var bytes = NumberOption.Create("--bytes", "The value size in bytes", 0, 1 << 20, normal: 100);
         var command = ClientCommands.AddOptionsTo(
             new Command(
                 "load",
-                "Put and get as fast as the cluster answers, and print how fast that was. The keys begin with 'load ' and are gone after a minute."
+                "Run a put and get load test and print the throughput and latency. The test keys have the prefix 'load ' and expire about a minute after the test."
             )
         );
         foreach (var option in (Option[])[seconds, callers, bytes])
@@ -69,7 +69,7 @@ internal static class LoadCommand
         Console.WriteLine(
             string.Create(
                 CultureInfo.InvariantCulture,
-                $"{name}  {times.TotalCount / took:N0} per second  half within {At(50):0.00} ms, 99 % within {At(99):0.00} ms, slowest {At(100):0.00} ms"
+                $"{name}  {times.TotalCount / took:N0} requests/s  p50 {At(50):0.00} ms, p99 {At(99):0.00} ms, max {At(100):0.00} ms"
                     + $"{(others > 0 ? $"  {others} refused or unknown" : "")}"
             )
         );

@@ -5,7 +5,7 @@ using Firecloud.Host.Jobs;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>lock: runs another command while this process has a lock.</summary>
+/// <summary>Defines the <c>lock</c> command, which runs another program while this process holds a distributed lock.</summary>
 internal static class LockCommand
 {
     public const string Name = "lock";
@@ -14,21 +14,21 @@ internal static class LockCommand
 
     public static Command Create()
     {
-        var name = new Argument<string>("NAME") { Description = "The lock's key. Use it for nothing else." };
+        var name = new Argument<string>("NAME") { Description = "The key that stores the lock. Do not use this key for other data." };
         var run = new Argument<string[]>("COMMAND")
         {
-            Description = $"What to run, after --. It finds the lock's token in {TokenVariable}.",
+            Description = $"The command to run, specified after --. The command receives the fencing token in the environment variable {TokenVariable}.",
             Arity = ArgumentArity.OneOrMore,
         };
-        var wait = NumberOption.Create("--wait", "Seconds to wait for the lock", 0, 86_400, normal: 86_400);
-        var lease = NumberOption.Create("--lease", "Seconds that others wait for it when this machine dies", 1, 3600, normal: 15);
-        var grace = NumberOption.Create("--grace", "Seconds between a termination signal and SIGKILL", 0, 86_400, normal: 10);
+        var wait = NumberOption.Create("--wait", "The time to wait for the lock, in seconds", 0, 86_400, normal: 86_400);
+        var lease = NumberOption.Create("--lease", "The time after which the lock expires if this process stops renewing it, in seconds", 1, 3600, normal: 15);
+        var grace = NumberOption.Create("--grace", "The time between a termination signal and SIGKILL, in seconds", 0, 86_400, normal: 10);
         var command = ClientCommands.AddOptionsTo(
             new Command(
                 Name,
-                "Run a command while holding a lock: lock nightly -- ./report.sh. The lock is released after all processes of the "
-                    + "command have ended, and they are killed if the lock is lost. Exit code: the command's; 1 if another client holds "
-                    + "the lock; 4 if the lock was lost; 126 if the command cannot be executed; 127 if it is not found."
+                "Run a command while holding a lock, for example: firecloud lock nightly -- ./report.sh. The lock is released after all processes of the "
+                    + "command have exited. If the lock is lost, the processes are killed. Exits with the exit code of the command, or with 1 if another client holds "
+                    + "the lock, 4 if the lock was lost, 126 if the command cannot be executed, or 127 if the command is not found."
             )
         );
         command.Arguments.Add(name);
@@ -48,7 +48,7 @@ internal static class LockCommand
                     );
                 if (Launcher.Find(words[0]) is not { } path)
                 {
-                    var message = $"'{words[0]}' was not found in PATH. For a file in the working directory, write ./{words[0]}.";
+                    var message = $"'{words[0]}' was not found in PATH. To run a file in the working directory, specify ./{words[0]}.";
                     return Fail("refused", message, ExitCodes.CommandNotFound);
                 }
                 var options = new LockOptions
@@ -61,7 +61,7 @@ internal static class LockCommand
                     var result = await client.LockUnlessCancelledAsync(parsed.GetValue(name)!, options, stop);
                     await using var held = result.Result;
                     return held is null
-                        ? Fail("held", "Somebody else has the lock.", ExitCodes.No)
+                        ? Fail("held", "The lock is held by another client.", ExitCodes.No)
                         : await RunAsync(path, words, held, TimeSpan.FromSeconds(parsed.GetValue(grace)));
                 });
             }
@@ -93,7 +93,7 @@ internal static class LockCommand
             return Fail("lost", $"The lock was lost, and {words[0]} was killed.", ExitCodes.Unknown);
         if (result.LeftProcesses)
             Printer.Error(
-                $"{words[0]} left processes running; they were terminated. End the script with 'wait' to let them finish."
+                $"{words[0]} exited while its child processes were still running, so they were terminated. End the script with 'wait' to let them finish."
             );
         if (result.ExceededGrace)
             Printer.Error(

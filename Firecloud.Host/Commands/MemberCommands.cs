@@ -8,61 +8,64 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>member … and master move: who belongs to the cluster, and who breaks ties (protocol.md section 9).</summary>
+/// <summary>
+/// Defines the <c>member</c> and <c>master move</c> commands, which list and change the cluster membership. See the
+/// reconfiguration section of docs/protocol.md.
+/// </summary>
 internal static class MemberCommands
 {
     private static readonly TimeSpan RetryInterval = TimeSpan.FromMilliseconds(250);
     private static readonly TimeSpan CommandTimeout = TimeSpan.FromSeconds(10);
     private static readonly TimeSpan ServingTimeout = TimeSpan.FromSeconds(2);
 
-    private static readonly Option<bool> DryRun = new("--dry-run") { Description = "Print the steps, and change nothing." };
+    private static readonly Option<bool> DryRun = new("--dry-run") { Description = "Print the planned steps without applying them." };
 
     private static readonly Option<bool> Force = new("--force")
     {
-        Description = "Also where in between no member could fail without stopping the cluster.",
+        Description = "Apply the change even if, during one of its steps, the cluster could not tolerate a member failure.",
     };
 
     private static readonly Option<bool> NoWait = new("--no-wait")
     {
-        Description = "Return when it is decided, not when it is done.",
+        Description = "Return as soon as the change is accepted, without waiting for it to complete.",
     };
 
-    /// <param name="nodes">Whom to ask; the first that answers is enough.</param>
-    /// <param name="json">Print one JSON object.</param>
+    /// <param name="nodes">The option that specifies the nodes to contact. One responding node is sufficient.</param>
+    /// <param name="json">The option that selects JSON output.</param>
     public static IEnumerable<Command> All(Option<string[]> nodes, Option<bool> json)
     {
-        var old = Address("old", "The member that goes.");
+        var old = Address("old", "The current address of the member");
         var comes = Address(
             "new",
-            "Where the machine that comes listens. Start it there, with an empty folder, before or after."
+            "The address of the new member, which must be started with an empty data directory before or after this command"
         );
-        var now = Address("new", "Where it listens from now on. Start it there, with the folder that it has, before or after.");
-        var votes = new Option<int>("--votes") { Description = "Its votes.", DefaultValueFactory = _ => 1 };
+        var now = Address("new", "The new address of the member, which must be started there with its existing data directory before or after this command");
+        var votes = new Option<int>("--votes") { Description = "The number of votes of the new member (0 to 100).", DefaultValueFactory = _ => 1 };
         votes.Validators.Add(r =>
         {
             if (r.GetValueOrDefault<int>() is < 0 or > 100)
-                r.AddError($"{r.GetValueOrDefault<int>()} votes were given; 0 to 100 are allowed.");
+                r.AddError($"--votes {r.GetValueOrDefault<int>()} is out of range. Specify 0 to 100.");
         });
-        var member = new Command("member", "List the members, or change them while the cluster works.");
+        var member = new Command("member", "List or change the members of a running cluster.");
         member.Subcommands.Add(
-            Create("list", "Print the members, their votes, and the change under way.", [], [], nodes, json, _ => null)
+            Create("list", "List the members, their votes and any membership change in progress.", [], [], nodes, json, _ => null)
         );
         member.Subcommands.Add(
-            Order("replace", "Give a member's place and votes to another machine.", [old, comes], [], r => new MemberRequest(
+            Order("replace", "Replace a member with a new machine, which takes over the member's slot and votes.", [old, comes], [], r => new MemberRequest(
                 MemberOrder.Replace,
                 r.GetValue(old)!,
                 r.GetValue(comes)!
             ))
         );
         member.Subcommands.Add(
-            Order("address", "Tell the cluster that a member is at another address now.", [old, now], [], r => new MemberRequest(
+            Order("address", "Update the address of a member.", [old, now], [], r => new MemberRequest(
                 MemberOrder.Move,
                 r.GetValue(old)!,
                 r.GetValue(now)!
             ))
         );
         member.Subcommands.Add(
-            Order("add", "Add a member.", [comes], [votes], r => new MemberRequest(
+            Order("add", "Add a member to the cluster.", [comes], [votes], r => new MemberRequest(
                 MemberOrder.Add,
                 "",
                 r.GetValue(comes)!,
@@ -70,20 +73,20 @@ internal static class MemberCommands
             ))
         );
         member.Subcommands.Add(
-            Order("remove", "Remove a member; its node stops.", [old], [], r => new MemberRequest(
+            Order("remove", "Remove a member from the cluster. The removed node shuts down.", [old], [], r => new MemberRequest(
                 MemberOrder.Remove,
                 r.GetValue(old)!,
                 ""
             ))
         );
         member.Subcommands.Add(
-            Order("abort", "Stop a change; what was done of it stays.", [], [], _ => new MemberRequest(MemberOrder.Abort, "", ""))
+            Order("abort", "Abort the membership change in progress. Completed steps are not rolled back.", [], [], _ => new MemberRequest(MemberOrder.Abort, "", ""))
         );
         yield return member;
-        var to = Address("to", "The member that shall break ties.");
-        var master = new Command("master", "Choose the member that breaks ties.");
+        var to = Address("to", "The address of the member that becomes the master");
+        var master = new Command("master", "Manage the master, the member whose extra vote breaks ties.");
         master.Subcommands.Add(
-            Order("move", "Exchange the votes of the master and another member.", [to], [], r => new MemberRequest(
+            Order("move", "Make another member the master by swapping its votes with those of the current master.", [to], [], r => new MemberRequest(
                 MemberOrder.MoveMaster,
                 r.GetValue(to)!,
                 ""
@@ -102,7 +105,7 @@ internal static class MemberCommands
 
     private static Argument<string> Address(string name, string what)
     {
-        var argument = new Argument<string>(name) { Description = $"host:port. {what}" };
+        var argument = new Argument<string>(name) { Description = $"{what} (host:port)." };
         argument.Validators.Add(result =>
         {
             var text = result.GetValueOrDefault<string>();
@@ -210,9 +213,9 @@ internal static class MemberCommands
             var states = survey.Nodes.Select(n =>
                 n.Status is { } status
                     ? $"{n.Node} is not serving requests. {status.Why}".TrimEnd()
-                    : $"{n.Node} does not respond."
+                    : $"{n.Node} is not responding."
             );
-            throw new FirecloudException($"No member is serving requests; run firecloud doctor. {string.Join(' ', states)}");
+            throw new FirecloudException($"No member is serving requests. Run 'firecloud doctor' for a diagnosis. {string.Join(' ', states)}");
         }
     }
 
@@ -238,18 +241,18 @@ internal static class MemberCommands
                 ("change", status.Change)
             );
         }
-        Console.WriteLine($"epoch {status.Epoch}; {status.VotesReachable} of {status.VotesNeeded} votes needed are there");
+        Console.WriteLine($"epoch {status.Epoch}; reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}");
         foreach (var member in status.Members)
         {
             var votes = Printer.Count(member.Votes, "vote");
             var state =
                 !member.Reachable ? $", unreachable from {status.Address}"
-                : !member.Voting ? ", does not vote now"
+                : !member.Voting ? ", not voting"
                 : "";
             Console.WriteLine($"  {member.Node}  {member.Address}  {votes}{(member.Master ? ", master" : "")}{state}");
         }
         if (status.Change is { } change)
-            Console.WriteLine($"under way: {change}");
+            Console.WriteLine($"Membership change in progress: {change}");
         return ExitCodes.Done;
     }
 }

@@ -7,22 +7,22 @@ using Firecloud.Host.Settings;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Where a node's settings come from, the strongest first: the command line, the environment, a file. What none of them says is
-/// as in reference.conf.
+/// Reads the settings of a node from, in order of precedence, the command line, the environment and a configuration file. All
+/// other settings default to the values in reference.conf.
 /// </summary>
 internal static class NodeOptions
 {
     private static readonly Option<string?> ConfigFile = new("--config")
     {
-        Description = "A HOCON file, for example hocon/node-0.conf.",
+        Description = "The HOCON configuration file, for example hocon/node-0.conf.",
         HelpName = "FILE",
     };
 
     private static readonly Argument<string[]> Original = new("INDEX host:port …")
     {
         Description =
-            "The original's form: which of the addresses is this node's, from 0, and all addresses. "
-            + "The lowest address (host as text, then port as a number) is the master.",
+            "An alternative to --config: the zero-based index of this node, followed by the addresses of all members. "
+            + "The member with the lowest address (ordered by host name, then by port number) is the master.",
         Arity = ArgumentArity.ZeroOrMore,
     };
 
@@ -34,9 +34,11 @@ internal static class NodeOptions
         command.Arguments.Add(Original);
     }
 
-    /// <summary>Reads all places; where one can't be read, says so on the error stream and returns false.</summary>
-    /// <param name="parsed">The command line.</param>
-    /// <param name="layers">The strongest first.</param>
+    /// <summary>
+    /// Reads all configuration sources. If a source cannot be read, prints the error to standard error and returns false.
+    /// </summary>
+    /// <param name="parsed">The parsed command line.</param>
+    /// <param name="layers">Receives the configuration sources, highest precedence first.</param>
     public static bool TryRead(ParseResult parsed, [NotNullWhen(true)] out IReadOnlyList<SettingsLayer>? layers)
     {
         try
@@ -53,21 +55,21 @@ internal static class NodeOptions
     }
 
     /// <summary>Reads the settings from the command line, the environment and a file, highest precedence first.</summary>
-    /// <exception cref="ConfigurationException">A source cannot be read.</exception>
+    /// <exception cref="ConfigurationException">A configuration source cannot be read or is invalid.</exception>
     public static IReadOnlyList<SettingsLayer> Read(ParseResult parsed, string? file, string[] original)
     {
         var variables = OfEnvironment();
         if (file is null == (original.Length == 0) && (file is not null || variables.Count == 0))
         {
             throw new ConfigurationException(
-                "Say how to run: --config FILE, or INDEX and the addresses of all members, or settings in the environment "
-                    + "(FIRECLOUD__NODE, FIRECLOUD__MEMBERS). See --help."
+                "Specify the node configuration with either --config FILE or INDEX followed by the addresses of all members, or use environment variables "
+                    + "(FIRECLOUD__NODE, FIRECLOUD__MEMBERS). Run 'firecloud --help' for usage."
             );
         }
         List<SettingsLayer> layers =
         [
             .. StorageOptions.Read(parsed),
-            .. original.Length > 0 ? [new SettingsLayer("the arguments", OriginalForm.Read(original))] : (SettingsLayer[])[],
+            .. original.Length > 0 ? [new SettingsLayer("command-line arguments", OriginalForm.Read(original))] : (SettingsLayer[])[],
             .. variables,
             .. file is not null ? [new SettingsLayer(file, ConfigFiles.Read(file))] : (SettingsLayer[])[],
         ];

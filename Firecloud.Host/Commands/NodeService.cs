@@ -12,17 +12,18 @@ using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>The node with its doors, as a service of the host: started and ended in order.</summary>
+/// <summary>A hosted service that starts the node and its listeners in order, and stops them in reverse order.</summary>
 internal sealed class NodeService(Config config, NodeSettings settings, IHostApplicationLifetime host, ILoggerFactory loggers)
     : IHostedService,
         IAsyncDisposable
 {
-    // What is opened last is closed first: clients before the telemetry, whose collector may be slow.
+    // The listeners are closed in reverse order, so that client connections close before the HTTP server flushes telemetry to a
+    // possibly slow collector.
     private readonly Stack<IAsyncDisposable> _doors = [];
     private readonly ILogger _log = loggers.CreateLogger("node");
     private ActorSystem? _system;
 
-    /// <summary>Set when it has started.</summary>
+    /// <summary>Gets the running node, or null if the node has not started yet.</summary>
     public FirecloudNode? Node { get; private set; }
 
     public async Task StartAsync(CancellationToken cancellationToken)
@@ -41,12 +42,13 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
 
     public async Task StopAsync(CancellationToken cancellationToken)
     {
-        // The members learn at once that this node leaves; what is under way here is left to the gateways' other attempts.
+        // A coordinated shutdown notifies the other members immediately. Requests in flight are not drained, because their
+        // gateways retry them on other nodes.
         if (_system is { WhenTerminated.IsCompleted: false })
             await CoordinatedShutdown.Get(_system).Run(CoordinatedShutdown.ClrExitReason.Instance);
     }
 
-    /// <summary>Ends what has started, where the start failed or was given up too.</summary>
+    /// <summary>Stops all components that were started, even if the startup failed or was canceled.</summary>
     public async ValueTask DisposeAsync()
     {
         while (_doors.TryPop(out var door))
@@ -75,28 +77,28 @@ internal sealed class NodeService(Config config, NodeSettings settings, IHostApp
     {
         _log.LogInformation(
             321,
-            "Firecloud node {Node} at {Address}, one of {Members} members, {Records}.",
+            "Firecloud node {Node} started at {Address} (cluster size: {MemberCount}, storage: {Storage}).",
             settings.Self,
             settings.Address,
             settings.Configuration.Members.Count,
-            settings.Storage.IsOnDisk ? $"records in {settings.Storage.Folder}" : "records in memory only"
+            settings.Storage.IsOnDisk ? $"{settings.Storage.Folder}" : "memory only"
         );
         if (resp is not null)
         {
-            var whom = resp.TakesStrangers ? "" : ", for this machine only";
-            _log.LogInformation(322, "Redis protocol at {Address}{Whom}.", resp.Address, whom);
+            var whom = resp.TakesStrangers ? "" : " (local clients only)";
+            _log.LogInformation(322, "Listening for Redis clients on {Address}{Restriction}.", resp.Address, whom);
         }
         if (web is not null)
         {
             var scheme = settings.Resp.Certificate.Length > 0 ? "https" : "http";
-            _log.LogInformation(323, "Page, metrics and health at {Scheme}://{Address}.", scheme, web.Address);
+            _log.LogInformation(323, "Serving the web UI, metrics and health probes at {Scheme}://{Address}.", scheme, web.Address);
         }
         var isUnusable = settings.Resp.Users.Count == 0 && settings.Access.Anonymous.Level == AccessLevel.None;
         if (isUnusable && (resp is not null || web is not null))
         {
             _log.LogWarning(
                 331,
-                "RESP and HTTP require a login, but no user is configured, so only health probes are served. {Remedy}",
+                "The Redis and HTTP listeners require authentication, but no user is configured. Only health probes will be served. {Remedy}",
                 AccessPolicy.Remedy
             );
         }

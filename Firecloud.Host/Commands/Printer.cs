@@ -15,17 +15,18 @@ namespace Firecloud.Host.Commands;
 /// text. In JSON, bytes that are not UTF-8 are printed as base64.
 /// </summary>
 /// <remarks>
-/// An answer that can't be written ends in an <see cref="IOException"/>; what only explains an exit code never does.
+/// A failure to write a result throws an <see cref="IOException"/>. A failure to write an error message is ignored, because the
+/// exit code also reports the error.
 /// </remarks>
 internal static class Printer
 {
     private const string Absent = "(absent)";
     private const string NoValue = "nothing";
-    private const string OldValueUnknown = "(done; the value before is not known any more)";
+    private const string OldValueUnknown = "(done; the previous value is no longer available)";
 
     private static readonly JsonSerializerOptions Readable = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
-    /// <summary>"1 key", "2 keys".</summary>
+    /// <summary>Formats a number with a singular or plural noun, for example "1 key" or "2 keys".</summary>
     public static string Count(long number, string one) => $"{number} {one}{(number == 1 ? "" : "s")}";
 
     public static int Entry(Answer<Entry?> answer, bool json, bool raw) => Print(answer, json, entry =>
@@ -74,7 +75,7 @@ internal static class Printer
                 : Answered(
                     json,
                     ExitCodes.No,
-                    (byte[])[.. "not swapped; there is "u8, .. Escaped(swap.Current?.Value, NoValue)],
+                    (byte[])[.. "not swapped; current value: "u8, .. Escaped(swap.Current?.Value, NoValue)],
                     ("swapped", false),
                     Field("value", swap.Current?.Value),
                     ("version", swap.Current?.Version.ToString())
@@ -134,12 +135,12 @@ internal static class Printer
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // The code says it too.
+            // Ignore the write error, because the exit code still reports the failure.
         }
         return code;
     }
 
-    /// <summary>Says on the error stream why the program ends.</summary>
+    /// <summary>Prints a fatal error message to standard error.</summary>
     public static void Error(string message)
     {
         try
@@ -148,7 +149,7 @@ internal static class Printer
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException)
         {
-            // The code says it too.
+            // Ignore the write error, because the exit code still reports the failure.
         }
     }
 
@@ -199,6 +200,6 @@ internal static class Printer
             Done<T> result => done(result.Value),
             Refused<T> refused => Failure("refused", refused.Message, json, ExitCodes.Refused),
             Unknown<T> unknown => Failure("unknown", unknown.Message, json, ExitCodes.Unknown),
-            _ => throw new InvalidOperationException("There are three kinds of answer."),
+            _ => throw new InvalidOperationException("Unexpected result type. A result must be Done, Refused or Unknown."),
         };
 }

@@ -4,10 +4,16 @@ using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Shows how far a backup has come, on the error stream: the standard output may be data.</summary>
+/// <summary>
+/// Shows the progress of a backup, restore, export or import. The bar is drawn on standard error, because standard output may
+/// carry data.
+/// </summary>
 internal static class ProgressBar
 {
-    /// <summary>Runs something with a bar; without one where nobody looks: a redirected error stream, or --json.</summary>
+    /// <summary>
+    /// Runs an operation and shows its progress. No progress bar is shown if JSON output is selected or an output stream is
+    /// redirected.
+    /// </summary>
     public static async Task<T> WithAsync<T>(bool json, Func<IProgress<BackupProgress>?, Task<T>> run)
     {
         if (json || Console.IsErrorRedirected || Console.IsOutputRedirected)

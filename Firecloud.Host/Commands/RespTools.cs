@@ -4,7 +4,9 @@ using Firecloud.Host.Resp;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>hash-password, for the settings; commands-md, for docs/COMMANDS.md.</summary>
+/// <summary>
+/// Defines the <c>hash-password</c> command and the hidden <c>commands-md</c> command, which generates docs/COMMANDS.md.
+/// </summary>
 internal static class RespTools
 {
     private const int ShortestPassword = 8;
@@ -13,11 +15,11 @@ internal static class RespTools
     {
         var hash = new Command(
             "hash-password",
-            "Read a password from the standard input, one line, and print what goes into firecloud.resp.users."
+            "Read a password from the first line of standard input and print its hash for use in firecloud.resp.users."
         );
         hash.SetAction(_ => HashPassword());
         yield return hash;
-        var commands = new Command("commands-md", "Print docs/COMMANDS.md.") { Hidden = true };
+        var commands = new Command("commands-md", "Generate the contents of docs/COMMANDS.md.") { Hidden = true };
         commands.SetAction(_ =>
         {
             Console.Write(CommandsMarkdown.Print());
@@ -31,7 +33,7 @@ internal static class RespTools
         var password = Console.ReadLine() ?? "";
         if (password.Length < ShortestPassword)
         {
-            Printer.Error($"The password has {password.Length} characters; give at least {ShortestPassword}.");
+            Printer.Error($"The password is too short ({Printer.Count(password.Length, "character")}). Use at least {ShortestPassword} characters.");
             return ExitCodes.BadInput;
         }
         Console.WriteLine(PasswordHash.Create(password));

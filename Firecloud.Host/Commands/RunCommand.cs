@@ -12,7 +12,7 @@ using Microsoft.Extensions.Logging;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Runs one node until it is told to end.</summary>
+/// <summary>Defines the root command, which runs a node until the process receives a termination signal.</summary>
 internal static class RunCommand
 {
     public static void AddTo(RootCommand root)
@@ -31,7 +31,7 @@ internal static class RunCommand
     public static Config BuildConfig(IReadOnlyList<SettingsLayer> layers) =>
         FirecloudNode.SystemConfig(SettingsLayer.Join(layers).WithFallback(NodeLog.Config));
 
-    /// <summary>Returns the exception whose message explains a failed start.</summary>
+    /// <summary>Returns the exception whose message best explains a startup failure to an operator.</summary>
     public static Exception CauseOf(Exception e) =>
         e is StoreRefusedException or RespStartException or ConfigurationException ? e : e.GetBaseException();
 
@@ -52,7 +52,7 @@ internal static class RunCommand
     {
         if (LeastMemory.Fault(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } fault)
         {
-            Printer.Error($"node {settings.Self} can't start: {fault}");
+            Printer.Error($"Node {settings.Self} failed to start: {fault}");
             return ExitCodes.CannotStart;
         }
         var builder = new HostApplicationBuilder(new HostApplicationBuilderSettings { DisableDefaults = true });
@@ -64,16 +64,16 @@ internal static class RunCommand
         NodeLog.Loggers = host.Services.GetRequiredService<ILoggerFactory>();
         try
         {
-            await host.RunAsync(); // and disposes it
+            await host.RunAsync(); // RunAsync also disposes the host.
             return Environment.ExitCode;
         }
         catch (OperationCanceledException)
         {
-            return ExitCodes.Done; // told to end while it started
+            return ExitCodes.Done; // A termination signal arrived during startup.
         }
         catch (Exception e)
         {
-            Printer.Error($"node {settings.Self} can't start: {CauseOf(e).Message}");
+            Printer.Error($"Node {settings.Self} failed to start: {CauseOf(e).Message}");
             return ExitCodes.CannotStart;
         }
     }

@@ -3,17 +3,17 @@ using Firecloud.Client;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>scan: which keys there are.</summary>
+/// <summary>Defines the <c>scan</c> command, which lists the keys that have a given prefix.</summary>
 internal static class ScanCommand
 {
     public static Command Create(Option<bool> json)
     {
-        var prefix = new Argument<string>("PREFIX") { Description = "What the keys begin with.", DefaultValueFactory = _ => "" };
-        var values = new Option<bool>("--values") { Description = "Print a tab and the value after each key." };
+        var prefix = new Argument<string>("PREFIX") { Description = "List only the keys that have this prefix.", DefaultValueFactory = _ => "" };
+        var values = new Option<bool>("--values") { Description = "Also print the value of each key, separated from the key by a tab." };
         var command = ClientCommands.AddOptionsTo(
             new Command(
                 "scan",
-                "Print one line per key, in no particular order. Special characters are printed as backslash escapes."
+                "List keys, one per line, in no particular order. Special characters are printed as backslash escapes."
             )
         );
         command.Arguments.Add(prefix);

@@ -7,7 +7,8 @@ using Firecloud.Transport;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// --secret-file and --allow-insecure, of the node and of every client command; and the commands client-secret and new-secret.
+/// Defines the <c>--secret-file</c> and <c>--allow-insecure</c> options, which nodes and client commands share, and the
+/// <c>client-secret</c> and <c>new-secret</c> commands.
 /// </summary>
 internal static class SecretOptions
 {
@@ -16,17 +17,20 @@ internal static class SecretOptions
 
     private static readonly Option<string?> File = new("--secret-file")
     {
-        Description = "A file with the secret, one per line, newest first. Default: FIRECLOUD_SECRET_FILE, else none.",
+        Description = "The file that contains the secrets, one per line, newest first. Defaults to FIRECLOUD_SECRET_FILE. If neither is set, no secret is used.",
         HelpName = "FILE",
     };
 
     private static readonly Option<bool> AllowInsecure = new("--allow-insecure")
     {
-        Description = "Go on without a secret though other machines are involved: only in a network that keeps strangers away.",
+        Description = "Allow unencrypted, unauthenticated traffic to and from other machines when no secret is configured. Use this option only on a trusted network.",
     };
 
-    /// <param name="command">Gets the options.</param>
-    /// <param name="isOfNode">A node's settings may name others, and are checked as a whole.</param>
+    /// <param name="command">The command to add the options to.</param>
+    /// <param name="isOfNode">
+    /// True if the command runs a node. The secret file is then not validated here, because the node's settings may specify other
+    /// secrets and are validated together.
+    /// </param>
     public static void AddTo(Command command, bool isOfNode = false)
     {
         command.Options.Add(File);
@@ -54,9 +58,12 @@ internal static class SecretOptions
             AllowInsecure = parsed.GetValue(AllowInsecure),
         };
 
-    /// <summary>What the options say of a node. The environment only counts where the settings name no secret.</summary>
-    /// <param name="parsed">The command line.</param>
-    /// <param name="settings">What is set elsewhere.</param>
+    /// <summary>
+    /// Converts the secret options into node settings. The FIRECLOUD_SECRET_FILE variable applies only if no other source
+    /// configures a secret.
+    /// </summary>
+    /// <param name="parsed">The parsed command line.</param>
+    /// <param name="settings">The settings from all other configuration sources.</param>
     public static IEnumerable<SettingsLayer> Read(ParseResult parsed, Config settings)
     {
         if (parsed.GetValue(AllowInsecure))
@@ -68,7 +75,7 @@ internal static class SecretOptions
         }
         var named = SettingTypes.Strings(settings, $"{Section}.secrets").Count > 0;
         if (!named && parsed.GetValue(File) is null && Environment.GetEnvironmentVariable(Variable) is "")
-            throw new ConfigurationException($"{Variable} is empty. Set it to the path of the members' secret, or unset it.");
+            throw new ConfigurationException($"{Variable} is empty. Set it to the path of the cluster secret file, or unset it.");
         if ((named ? parsed.GetValue(File) : FileOf(parsed)) is { } file)
         {
             yield return new SettingsLayer(
@@ -78,19 +85,21 @@ internal static class SecretOptions
         }
     }
 
-    /// <summary>client-secret: prints what to give to clients.</summary>
+    /// <summary>
+    /// Creates the <c>client-secret</c> command, which prints the client secret that is derived from the cluster secret.
+    /// </summary>
     public static Command ClientSecret()
     {
         var command = new Command(
             "client-secret",
-            "Print the client secret that is derived from the members' secret. Nodes accept it only with derived-client-secret = on."
+            "Print the client secret that is derived from the cluster secret. Nodes accept this secret only if derived-client-secret = on."
         );
         command.Options.Add(File);
         command.SetAction(parsed =>
         {
             try
             {
-                var file = FileOf(parsed) ?? throw new ConfigurationException("Name the members' secret: --secret-file FILE.");
+                var file = FileOf(parsed) ?? throw new ConfigurationException("Specify the cluster secret file with --secret-file FILE.");
                 Console.WriteLine(Secrets.ForClients($"file:{file}"));
                 return ExitCodes.Done;
             }
@@ -103,12 +112,12 @@ internal static class SecretOptions
         return command;
     }
 
-    /// <summary>new-secret: prints a random one.</summary>
+    /// <summary>Creates the <c>new-secret</c> command, which prints a new random secret.</summary>
     public static Command NewSecret()
     {
         var command = new Command(
             "new-secret",
-            "Print a new secret of 32 random bytes, for the members or for a client: (umask 077; firecloud new-secret > FILE)."
+            "Generate a random 32-byte secret for a cluster or a client. To save it to a private file, run: (umask 077; firecloud new-secret > FILE)"
         );
         command.SetAction(_ =>
         {

@@ -7,10 +7,10 @@ using Microsoft.Extensions.Hosting.Systemd;
 namespace Firecloud.Host.Commands;
 
 /// <summary>
-/// Where systemd started the node (Type=notify), tells it that it works, and again and again that its actors answer
-/// (WatchdogSec): else systemd starts it anew. A node that only lacks a quorum answers.
+/// Sends the readiness notification (Type=notify) and periodic watchdog notifications (WatchdogSec) to systemd. If the node's
+/// actors stop responding, the notifications stop and systemd restarts the node. A node that only lacks a quorum still responds.
 /// </summary>
-/// <param name="node">Started before this.</param>
+/// <param name="node">The node service, which the host starts before this service.</param>
 internal sealed class ServiceNotices(NodeService node) : BackgroundService
 {
     private static readonly ServiceState StillWorks = new("WATCHDOG=1");
@@ -33,7 +33,7 @@ internal sealed class ServiceNotices(NodeService node) : BackgroundService
             }
             catch (AskTimeoutException)
             {
-                continue; // that took as long as a pause
+                continue; // Skip the delay, because the timeout already took one interval.
             }
             await Task.Delay(pause, stoppingToken).ConfigureAwait(ConfigureAwaitOptions.SuppressThrowing);
         }
@@ -47,7 +47,8 @@ internal sealed class ServiceNotices(NodeService node) : BackgroundService
         }
         catch (SocketException)
         {
-            // No file was free for the message, or nobody listens there. The next one may come through.
+            // The process has run out of file descriptors, or systemd is not listening on the socket. Ignore the error, because
+            // the next notification may succeed.
         }
     }
 }

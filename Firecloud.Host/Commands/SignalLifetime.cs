@@ -2,7 +2,7 @@ using Microsoft.Extensions.Hosting;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Ends the node's host when the process is told to end.</summary>
+/// <summary>Stops the node's host when the process receives a termination signal.</summary>
 internal sealed class SignalLifetime : IHostLifetime, IDisposable
 {
     private readonly EndSignals _end = new();

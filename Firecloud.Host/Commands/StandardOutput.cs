@@ -4,19 +4,19 @@ using Microsoft.Win32.SafeHandles;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>The standard output of a command, which fails when nobody reads it any more.</summary>
+/// <summary>Provides a standard output stream that throws on a broken pipe, unlike the default console stream.</summary>
 internal static class StandardOutput
 {
     private static Stream? _stream;
 
-    /// <summary>For bytes. Nothing is kept back in it.</summary>
+    /// <summary>Gets the unbuffered standard output stream.</summary>
     public static Stream Stream => _stream ??= Open();
 
-    /// <summary>Console.Write and its like write to it from now on.</summary>
+    /// <summary>Redirects <see cref="Console.Out"/> to <see cref="Stream"/>.</summary>
     public static void Use() => Console.SetOut(new StreamWriter(Stream, new UTF8Encoding(false)) { AutoFlush = true });
 
-    /// <summary>Writes bytes as they are.</summary>
-    /// <exception cref="IOException">It is full, or nobody reads it any more.</exception>
+    /// <summary>Writes raw bytes to standard output.</summary>
+    /// <exception cref="IOException">The output device is full, or the reader has closed the pipe.</exception>
     public static void Write(ReadOnlySpan<byte> bytes) => Stream.Write(bytes);
 
     /// <summary>Calls an action when the reader closes the output, even if nothing is being written.</summary>
@@ -38,21 +38,23 @@ internal static class StandardOutput
 
     private static Stream Open()
     {
-        // .NET's own takes a pipe without a reader for one that has read everything.
+        // The console stream of .NET silently ignores a broken pipe, so open the file descriptor directly, except on Windows.
         if (OperatingSystem.IsWindows())
             return Console.OpenStandardOutput();
         try
         {
             var output = new FileStream(new SafeFileHandle(1, ownsHandle: false), FileAccess.Write, bufferSize: 0);
-            // In a file it would write at places of its own, over what others write there (2>&1).
+            // Use the console stream for a regular file. A FileStream tracks its own position, so it would overwrite data that
+            // others write to the same file (2>&1).
             return output.CanSeek ? Console.OpenStandardOutput() : output;
         }
         catch (Exception e) when (e is IOException or UnauthorizedAccessException or ArgumentException)
         {
-            return Console.OpenStandardOutput(); // closed, or a kind that FileStream does not know
+            // Standard output is closed, or FileStream does not support its file type.
+            return Console.OpenStandardOutput();
         }
     }
 }
 
-/// <summary>An answer could not be written to the standard output.</summary>
+/// <summary>Thrown when the result of a command cannot be written to standard output.</summary>
 internal sealed class NotPrintedException(string message, Exception cause) : IOException(message, cause);

@@ -6,14 +6,14 @@ using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>status: what each node says of itself and the others.</summary>
+/// <summary>Defines the <c>status</c> command, which prints the state of each node and its view of the other members.</summary>
 internal static class StatusCommand
 {
-    private static readonly Option<bool> Watch = new("--watch") { Description = "Print it again each second, until Ctrl+C." };
+    private static readonly Option<bool> Watch = new("--watch") { Description = "Refresh the status every second until interrupted with Ctrl+C." };
 
     public static Command Create(Option<string[]> nodes, Option<bool> json, Option<int> timeout)
     {
-        var command = new Command("status", "Print the status of all members. Exit code 1 if any of them has a fault.");
+        var command = new Command("status", "Print the status of all members. Exits with code 1 if any member is unhealthy.");
         command.Options.Add(nodes);
         command.Options.Add(json);
         command.Options.Add(timeout);
@@ -100,10 +100,12 @@ internal static class StatusCommand
     }
 
     /// <summary>Collects the status of all members.</summary>
-    /// <param name="client">The client.</param>
-    /// <param name="nodes">The addresses to start from.</param>
+    /// <param name="client">The client that sends the status requests.</param>
+    /// <param name="nodes">
+    /// The addresses of the nodes to query first. The other members are discovered from their responses.
+    /// </param>
     /// <param name="time">The value of --timeout, which can shorten the wait for an unresponsive node.</param>
-    /// <param name="stop">Cancels the survey.</param>
+    /// <param name="stop">A token that cancels the status requests.</param>
     public static Task<ClusterSurvey> SurveyAsync(
         FirecloudClient client,
         IReadOnlyList<string> nodes,

@@ -4,10 +4,10 @@ using Spectre.Console;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>What nodes say, for people: a row for each, and how it reaches the others.</summary>
+/// <summary>Prints the cluster status as a table, with one row per node that includes the node's route to each member.</summary>
 internal static class StatusTable
 {
-    // Where the output is no terminal, nothing is to be broken into lines.
+    // The console width to use for redirected output, which is large enough to prevent line wrapping.
     private const int EndlessWidth = 1000;
 
     /// <param name="survey">The statuses of the members.</param>
@@ -17,13 +17,13 @@ internal static class StatusTable
         if (Console.IsOutputRedirected)
             AnsiConsole.Profile.Width = EndlessWidth;
         var members = survey.Members;
-        var table = new Table().Border(TableBorder.None).AddColumns("node", "state", "votes in reach", "keys", "owns");
+        var table = new Table().Border(TableBorder.None).AddColumns("node", "state", "reachable votes", "keys", "shards owned");
         foreach (var member in members)
             table.AddColumn($"to n{member.Node}");
         foreach (var column in table.Columns)
             column.PadRight(2).NoWrap();
         foreach (var (node, status, _, _) in survey.Nodes)
-            table.AddRow(status is null ? [node.EscapeMarkup(), "[red]silent[/]"] : [.. Row(status, members)]);
+            table.AddRow(status is null ? [node.EscapeMarkup(), "[red]not responding[/]"] : [.. Row(status, members)]);
         AnsiConsole.Write(table);
         foreach (var fault in faults)
             AnsiConsole.MarkupLineInterpolated($"[yellow]{fault.Where}: {fault.What}[/]");
@@ -42,9 +42,9 @@ internal static class StatusTable
     {
         yield return status.Address.EscapeMarkup();
         yield return status.Serving
-            ? $"[green]{status.State.EscapeMarkup()}, serves[/]"
-            : $"[red]{status.State.EscapeMarkup()}, refuses[/]";
-        yield return $"{status.VotesReachable}, {status.VotesNeeded} needed";
+            ? $"[green]{status.State.EscapeMarkup()}, serving[/]"
+            : $"[red]{status.State.EscapeMarkup()}, not serving[/]";
+        yield return $"{status.VotesReachable} (quorum: {status.VotesNeeded})";
         yield return $"{status.Counters["keys"]}";
         yield return $"{status.Counters["shardsHeld"]} of {status.Shards}";
         foreach (var member in members)
@@ -54,8 +54,8 @@ internal static class StatusTable
     private static string Way(NodeStatus status, MemberStatus member)
     {
         var way =
-            member.Node == status.Node ? "[dim]itself[/]"
-            : !member.Reachable ? "[red]silent[/]"
+            member.Node == status.Node ? "[dim]self[/]"
+            : !member.Reachable ? "[red]unreachable[/]"
             : member.Route is { } route && route.StartsWith("via", StringComparison.Ordinal)
                 ? $"[yellow]{route.EscapeMarkup()}[/]"
             : "[green]direct[/]";

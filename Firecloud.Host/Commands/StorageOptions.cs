@@ -5,18 +5,20 @@ using Firecloud.Host.Settings;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>Where a node keeps its records, on the command line: stronger than its configuration file.</summary>
+/// <summary>
+/// Defines the <c>--data</c> and <c>--memory</c> options, which override the storage settings of the configuration file.
+/// </summary>
 internal static class StorageOptions
 {
     private static readonly Option<string?> Data = new("--data")
     {
-        Description = "The folder for this node's records; made where it does not exist (firecloud.storage.data-dir).",
-        HelpName = "FOLDER",
+        Description = "The data directory of this node, which is created if it does not exist. Overrides firecloud.storage.data-dir.",
+        HelpName = "DIR",
     };
 
     private static readonly Option<bool> Memory = new("--memory")
     {
-        Description = "Keep records in memory only: a restart forgets them (firecloud.storage.kind = memory).",
+        Description = "Store data in memory only. The node loses its data when it restarts. Equivalent to firecloud.storage.kind = memory.",
     };
 
     public static void AddTo(Command command)
@@ -25,12 +27,12 @@ internal static class StorageOptions
         command.Options.Add(Memory);
     }
 
-    /// <summary>What the command line says of the storage.</summary>
-    /// <exception cref="ConfigurationException">Both were given.</exception>
+    /// <summary>Converts the storage options on the command line into node settings.</summary>
+    /// <exception cref="ConfigurationException">Both <c>--data</c> and <c>--memory</c> were specified.</exception>
     public static IEnumerable<SettingsLayer> Read(ParseResult parsed) =>
         (parsed.GetValue(Data), parsed.GetValue(Memory)) switch
         {
-            (not null, true) => throw new ConfigurationException("--data and --memory exclude each other; give one."),
+            (not null, true) => throw new ConfigurationException("--data and --memory are mutually exclusive. Specify only one of them."),
             (null, true) => [new(Memory.Name, ConfigurationFactory.ParseString("firecloud.storage.kind = memory"))],
             ({ } folder, _) =>
             [

@@ -3,18 +3,18 @@ using Firecloud.Client;
 
 namespace Firecloud.Host.Commands;
 
-/// <summary>watch: says what changes.</summary>
+/// <summary>Defines the <c>watch</c> command, which prints changes to keys as they occur.</summary>
 internal static class WatchCommand
 {
     public static Command Create(Option<bool> json)
     {
-        var prefix = new Argument<string>("PREFIX") { Description = "What the keys begin with.", DefaultValueFactory = _ => "" };
-        var changes = new Option<bool>("--changes") { Description = "Only what changes from now on, not what is there." };
+        var prefix = new Argument<string>("PREFIX") { Description = "Watch only the keys that have this prefix.", DefaultValueFactory = _ => "" };
+        var changes = new Option<bool>("--changes") { Description = "Print only new changes, without first listing the existing keys." };
         var command = ClientCommands.AddOptionsTo(
             new Command(
                 "watch",
-                "Print one line per event: set or deleted, the key and the value, separated by tabs and with backslash escapes. After "
-                    + "'current', only changes follow. After 'gap', changes may have been missed and all existing keys follow."
+                "Watch keys for changes. Each line contains the event (set or deleted), the key and the value, separated by tabs and with backslash escapes. The "
+                    + "'caughtup' event marks the end of the existing keys. The 'gap' event means that changes may have been missed, and all existing keys are listed again."
             )
         );
         command.Arguments.Add(prefix);

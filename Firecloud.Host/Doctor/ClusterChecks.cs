@@ -3,20 +3,20 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Doctor;
 
-/// <summary>Something that is wrong, or soon will be.</summary>
-/// <param name="Where">host:port of the node.</param>
-/// <param name="What">What was found, with its value.</param>
-/// <param name="Remedy">What to do.</param>
+/// <summary>A current or imminent problem that <c>firecloud doctor</c> reports.</summary>
+/// <param name="Where">The address (host:port) of the affected node.</param>
+/// <param name="What">A description of the problem, including the measured value.</param>
+/// <param name="Remedy">The recommended action for the operator.</param>
 internal sealed record Finding(string Where, string What, string Remedy);
 
-/// <summary>One node's answer.</summary>
-/// <param name="Node">host:port.</param>
-/// <param name="Status">Null: it did not answer.</param>
-/// <param name="AskedMs">When it was asked, by this machine's clock, milliseconds since 1970.</param>
-/// <param name="AnsweredMs">When the answer was here.</param>
+/// <summary>The result of a status request to one node.</summary>
+/// <param name="Node">The address (host:port) of the node.</param>
+/// <param name="Status">The status of the node, or null if the node did not respond.</param>
+/// <param name="AskedMs">The time at which the request was sent, in Unix milliseconds on the local clock.</param>
+/// <param name="AnsweredMs">The time at which the response arrived, in Unix milliseconds on the local clock.</param>
 internal sealed record Examined(string Node, NodeStatus? Status, long AskedMs, long AnsweredMs);
 
-/// <summary>What the nodes' own words show when they are put side by side.</summary>
+/// <summary>Diagnoses cluster problems by comparing the statuses that the nodes report.</summary>
 internal static class ClusterChecks
 {
     private const long LowDiskBytes = 2L << 30;
@@ -32,17 +32,20 @@ internal static class ClusterChecks
             .. FindFaults(nodes),
             .. Odd(
                 answering,
-                s => $"keys to {s.MaxKeyBytes} B and values to {s.MaxValueBytes} B",
-                "Set firecloud.limits as on the others, and start it again."
+                s => $"limits of {s.MaxKeyBytes} bytes per key and {s.MaxValueBytes} bytes per value",
+                "Set firecloud.limits to the same values as on the other nodes, and restart this node."
             ),
-            .. Odd(answering, s => $"version {s.Version}", "Finish the upgrade: docs/runbook.md."),
+            .. Odd(answering, s => $"version {s.Version}", "Complete the rolling upgrade. See docs/runbook.md."),
             .. answering.SelectMany(Own),
             .. answering.SelectMany(Links),
             .. Clocks(answering),
         ];
     }
 
-    /// <summary>Finds the problems that reduce availability now. They determine the exit code of <c>status</c>.</summary>
+    /// <summary>
+    /// Finds the problems that currently reduce availability. These problems determine the exit code of the <c>status</c>
+    /// command.
+    /// </summary>
     public static IReadOnlyList<Finding> FindFaults(IReadOnlyList<Examined> nodes)
     {
         var responding = nodes.Where(n => n.Status is not null).ToList();
@@ -59,10 +62,10 @@ internal static class ClusterChecks
         Observers(node, responding, isReachable: true) is { Length: > 0 } peers
             ? new Finding(
                 node.Node,
-                $"It does not answer. However, it is reachable from {peers}.",
-                $"Open UDP {node.Node} to this machine, and check that the node is not overloaded or paused."
+                $"The node does not respond to this command, but is reachable from {peers}.",
+                $"Allow UDP traffic between this machine and {node.Node}, and check that the node is not overloaded or paused."
             )
-            : new Finding(node.Node, "It does not answer.", "Start it; look at the last lines of its log.");
+            : new Finding(node.Node, "The node is not responding.", "Check the end of the node's log, and start the node if it is not running.");
 
     // Returns the addresses of the nodes that report the target as reachable, or of those that report it as unreachable.
     private static string Observers(Examined target, List<Examined> nodes, bool isReachable) =>
@@ -85,8 +88,8 @@ internal static class ClusterChecks
         {
             yield return new Finding(
                 node.Node,
-                $"It refuses requests: {status.VotesReachable} of {status.VotesNeeded} votes needed are in reach. {status.Why}".TrimEnd(),
-                "Start the nodes that are down, and mend the links below."
+                $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.Why}".TrimEnd(),
+                "Start any nodes that are down, and fix any link failures that are reported."
             );
         }
         else if (status.State != "voting")
@@ -95,23 +98,23 @@ internal static class ClusterChecks
             // forwarding them to a quorum of the other members.
             yield return new Finding(
                 node.Node,
-                $"The node does not vote; its state is {status.State}. {status.Why}".TrimEnd(),
+                $"The node is not voting (state: {status.State}). {status.Why}".TrimEnd(),
                 status.State == "recovering"
                     ? "Wait for the recovery to complete before you stop another member."
-                    : "Read the last lines of its log, and see docs/runbook.md."
+                    : "Check the end of the node's log, and see docs/runbook.md."
             );
         }
         if (status.Store is { Full: true } full)
             yield return new Finding(
                 node.Node,
-                $"The disk of {full.Folder} takes no new values.",
-                "Free space, or give it a larger disk."
+                $"The disk that contains {full.Folder} is full, so the node cannot store new values.",
+                "Free up disk space or move the data directory to a larger disk."
             );
         if (status.Counters.GetValueOrDefault("divergent") is > 0 and var divergent)
             yield return new Finding(
                 node.Node,
-                $"The node found {divergent} keys with different values for the same version.",
-                "Keep its log and report this bug."
+                $"The node found replicas that store different values for the same version (affected keys: {divergent}).",
+                "This is a bug. Save the node's log and report the problem."
             );
     }
 
@@ -124,7 +127,7 @@ internal static class ClusterChecks
             yield return new Finding(
                 node.Node,
                 $"The node is not a member of the cluster in epoch {newest.Status!.Epoch}.",
-                "Stop it and remove it from --node and FIRECLOUD_NODES, or add it with firecloud member add."
+                "Stop the node and remove it from --node and FIRECLOUD_NODES, or add it to the cluster with 'firecloud member add'."
             );
         }
         foreach (var node in all.Where(n => n.Status is not null))
@@ -134,7 +137,7 @@ internal static class ClusterChecks
                 yield return new Finding(
                     node.Node,
                     $"The node responds to this command, but is unreachable from {peers}.",
-                    "Open UDP between the members in both directions, and check that they have the same secret and settings."
+                    "Allow UDP traffic between the members in both directions, and check that they have the same secret and settings."
                 );
             }
         }
@@ -142,8 +145,8 @@ internal static class ClusterChecks
         {
             yield return new Finding(
                 newest.Node,
-                $"A membership change is unfinished: {change}.",
-                "Start the members that it waits for, or stop it with firecloud member abort."
+                $"A membership change has not completed: {change}.",
+                "Start the members that the change is waiting for, or abort the change with 'firecloud member abort'."
             );
         }
     }
@@ -158,20 +161,21 @@ internal static class ClusterChecks
         {
             yield return new Finding(
                 node.Node,
-                $"It belongs to another cluster: {node.Status!.Cluster} instead of {clusters.First().Key}.",
-                "Correct firecloud.members, or give it an empty folder to join this one."
+                $"The node belongs to a different cluster (cluster ID {node.Status!.Cluster}, expected {clusters.First().Key}).",
+                "Correct firecloud.members, or restart the node with an empty data directory so that it joins this cluster."
             );
         }
     }
 
-    // What all should have in common: those with something else than most.
+    // Reports the nodes whose value of a property differs from the most common value. Used for properties that must be equal on
+    // all nodes.
     private static IEnumerable<Finding> Odd(IEnumerable<Examined> nodes, Func<NodeStatus, string> what, string remedy)
     {
         var groups = nodes.GroupBy(n => what(n.Status!)).OrderByDescending(g => g.Count()).ToList();
         return groups
             .Skip(1)
             .SelectMany(group =>
-                group.Select(n => new Finding(n.Node, $"It has {group.Key}, and most have {groups[0].Key}.", remedy))
+                group.Select(n => new Finding(n.Node, $"The node has {group.Key}, but other nodes have {groups[0].Key}.", remedy))
             );
     }
 
@@ -182,21 +186,21 @@ internal static class ClusterChecks
         {
             yield return new Finding(
                 node.Node,
-                $"Its kernel had no room for {dropped} datagrams.",
-                "sysctl -w net.core.rmem_max=8388608, write that to /etc/sysctl.d, and start the node again."
+                $"The kernel dropped incoming datagrams because the UDP receive buffer was full (dropped: {dropped}).",
+                "Run 'sysctl -w net.core.rmem_max=8388608', persist the setting in /etc/sysctl.d, and restart the node."
             );
         }
         if (status.Store is { Full: false, FreeBytes: >= 0 and < LowDiskBytes } low)
             yield return new Finding(
                 node.Node,
-                $"The disk of {low.Folder} has {low.FreeBytes >> 20} MiB left.",
-                "Free space, or give it a larger disk."
+                $"The disk that contains {low.Folder} has only {low.FreeBytes >> 20} MiB of free space.",
+                "Free up disk space or move the data directory to a larger disk."
             );
         if (status.Store?.SetAside is { Count: > 0 } aside)
             yield return new Finding(
                 node.Node,
-                $"Damaged stores lie at {string.Join(", ", aside)}.",
-                "Check the disk (smartctl), then delete them."
+                $"Corrupt data was moved aside to {string.Join(", ", aside)}.",
+                "Check the health of the disk (for example with smartctl), and then delete the corrupt data."
             );
     }
 
@@ -208,8 +212,8 @@ internal static class ClusterChecks
             {
                 yield return new Finding(
                     node.Node,
-                    $"Datagrams from {member.Address} do not arrive here directly.",
-                    $"Open UDP {node.Node} to {member.Address.Split(':')[0]} in every firewall between them."
+                    $"The node does not receive datagrams directly from {member.Address}.",
+                    $"Allow UDP traffic from {member.Address.Split(':')[0]} to {node.Node} in all firewalls between the two machines."
                 );
             }
             if (
@@ -221,15 +225,16 @@ internal static class ClusterChecks
                     node.Node,
                     string.Create(
                         CultureInfo.InvariantCulture,
-                        $"{100 * loss:0} % of the datagrams to {member.Address} are lost."
+                        $"Packet loss to {member.Address} is {100 * loss:0}%."
                     ),
-                    "The figure includes earlier outages of that member. If it keeps rising, check the cables, the link load and the MTU."
+                    "This value is cumulative and includes earlier outages of that member. If it keeps rising, check the cabling, the link utilization and the MTU."
                 );
             }
         }
     }
 
-    // What a node says of its clock was true at some moment between question and answer.
+    // Reports nodes whose clock differs from the local clock. A node reads its clock at some point between the request and the
+    // response, so only a reading outside that interval counts as skew.
     private static IEnumerable<Finding> Clocks(List<Examined> nodes)
     {
         foreach (var node in nodes.Where(n => n.Status!.ClockMs > 0))
@@ -242,9 +247,9 @@ internal static class ClusterChecks
                 node.Node,
                 string.Create(
                     CultureInfo.InvariantCulture,
-                    $"Its clock is {Math.Abs(apart) / 1000.0:0.#} s {(apart < 0 ? "behind" : "ahead of")} this machine's: times to live end at the wrong time."
+                    $"The node's clock is {Math.Abs(apart) / 1000.0:0.#} s {(apart < 0 ? "behind" : "ahead of")} this machine's clock, so keys may expire at the wrong time."
                 ),
-                "Run an NTP client (chrony, systemd-timesyncd) on both."
+                "Run an NTP client, such as chrony or systemd-timesyncd, on both machines."
             );
         }
     }

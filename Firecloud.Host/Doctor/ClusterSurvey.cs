@@ -7,8 +7,10 @@ using Firecloud.Transport.Timing;
 namespace Firecloud.Host.Doctor;
 
 /// <summary>The statuses of all members of a cluster, discovered from the member lists of the specified nodes.</summary>
-/// <param name="Nodes">The members in slot order, followed by the specified nodes that are not members.</param>
-/// <param name="Members">The newest membership that a node reported; empty if no node responded.</param>
+/// <param name="Nodes">
+/// The results for the members in slot order, followed by the results for specified nodes that are not members.
+/// </param>
+/// <param name="Members">The newest member list that any node reported. The list is empty if no node responded.</param>
 internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyList<MemberStatus> Members)
 {
     // Limits the number of nodes that a survey discovers. A limit is needed because stale nodes and nodes of other clusters can
@@ -17,21 +19,21 @@ internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyLis
 
     private static readonly StringComparer Addresses = StringComparer.OrdinalIgnoreCase;
 
-    /// <summary>The default time that one node has to respond.</summary>
+    /// <summary>Gets the default timeout for the status request to one node.</summary>
     public static TimeSpan Timeout { get; } = TimeSpan.FromSeconds(2);
 
-    /// <summary>The statuses of the nodes that responded.</summary>
+    /// <summary>Gets the statuses of the nodes that responded.</summary>
     public IEnumerable<NodeStatus> Statuses => Nodes.Select(n => n.Status).OfType<NodeStatus>();
 
     /// <summary>Requests the status of the specified nodes and, concurrently, of every member listed in a response.</summary>
-    /// <param name="client">The client.</param>
+    /// <param name="client">The client that sends the status requests.</param>
     /// <param name="named">The addresses of the nodes to query first.</param>
-    /// <param name="timeout">The time that one node has to respond.</param>
+    /// <param name="timeout">The timeout for the status request to one node.</param>
     /// <param name="isSufficient">
     /// An optional predicate. The survey ends at the first status that satisfies it, without the statuses of nodes that have
     /// not yet responded.
     /// </param>
-    /// <param name="stop">Cancels the survey.</param>
+    /// <param name="stop">A token that cancels the status requests.</param>
     public static async Task<ClusterSurvey> RunAsync(
         FirecloudClient client,
         IReadOnlyList<string> named,
@@ -60,8 +62,11 @@ internal sealed record ClusterSurvey(IReadOnlyList<Examined> Nodes, IReadOnlyLis
         return From(named, results);
     }
 
-    /// <summary>Selects the specified nodes and the current members, omitting former members listed by stale nodes.</summary>
-    /// <param name="named">The addresses that the survey started from.</param>
+    /// <summary>
+    /// Creates a survey that contains the specified nodes and the current members, but omits former members that only stale nodes
+    /// list.
+    /// </summary>
+    /// <param name="named">The addresses of the nodes that were queried first.</param>
     /// <param name="results">The results for all addresses that were contacted.</param>
     public static ClusterSurvey From(IReadOnlyList<string> named, IReadOnlyList<Examined> results)
     {

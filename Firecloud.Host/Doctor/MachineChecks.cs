@@ -10,12 +10,15 @@ using Firecloud.Transport.Sockets;
 
 namespace Firecloud.Host.Doctor;
 
-/// <summary>Checks whether a node can start and run well on this machine. A running node is not affected.</summary>
+/// <summary>
+/// Checks whether a node can start and perform adequately on this machine. The checks do not affect a running node.
+/// </summary>
 internal static class MachineChecks
 {
     private const int LevelIp = 0; // IPPROTO_IP
-    private const int IpMtu = 14; // IP_MTU of Linux: the way's that a socket is connected to
-    private const int LeastMtu = 1200 + 28; // the smallest datagrams, with their headers of IP and UDP
+    private const int IpMtu = 14; // The Linux socket option IP_MTU, which returns the path MTU of a connected socket.
+    // The smallest datagram size that the transport requires, plus the IP and UDP headers.
+    private const int LeastMtu = 1200 + 28;
     private const long LowDiskBytes = 2L << 30;
     private const int Syncs = 20;
     private const double SlowSyncMs = 20;
@@ -47,8 +50,8 @@ internal static class MachineChecks
                 found.Add(
                     new Finding(
                         where,
-                        $"The kernel grants a receive buffer of {socket.ReceiveBufferBytes >> 10} KiB; {wanted >> 10} KiB are wanted.",
-                        $"sysctl -w net.core.rmem_max={wanted}, and write that to /etc/sysctl.d."
+                        $"The kernel limits the UDP receive buffer to {socket.ReceiveBufferBytes >> 10} KiB, but {wanted >> 10} KiB are configured.",
+                        $"Run 'sysctl -w net.core.rmem_max={wanted}', and persist the setting in /etc/sysctl.d."
                     )
                 );
             }
@@ -57,20 +60,21 @@ internal static class MachineChecks
         {
             var remedy = e.SocketErrorCode switch
             {
-                SocketError.AddressAlreadyInUse => "Stop the process that has it: ss -lunp shows which.",
-                SocketError.AddressNotAvailable => "This machine has no such address; is firecloud.node right?",
-                _ => "Write the host in firecloud.members as this machine is known.",
+                SocketError.AddressAlreadyInUse => "Stop the process that is using the port. Run 'ss -lunp' to identify it.",
+                SocketError.AddressNotAvailable => "This address is not assigned to this machine. Check that firecloud.node selects the correct member.",
+                _ => "Check that firecloud.members contains a valid host name or IP address for this machine.",
             };
-            found.Add(new Finding(where, $"UDP {where} can't be used: {e.Message}.", remedy));
+            found.Add(new Finding(where, $"Cannot bind to UDP address {where}: {e.Message}.", remedy));
         }
         catch (Exception e) when (e is ConfigurationException or ArgumentException)
         {
-            found.Add(new Finding(where, e.Message, "Correct this before you start the node."));
+            found.Add(new Finding(where, e.Message, "Fix this problem before you start the node."));
         }
         return found;
     }
 
-    // Datagrams are never cut up on their way. What is smaller than this passes no handshake.
+    // Checks the route and the path MTU to every other member. Datagrams are never fragmented, so the handshake fails on a path
+    // whose MTU is below the minimum.
     private static async Task<List<Finding>> WaysAsync(NodeSettings settings, string where)
     {
         var found = new List<Finding>();
@@ -79,7 +83,8 @@ internal static class MachineChecks
             try
             {
                 using var socket = new Socket(AddressFamily.InterNetwork, SocketType.Dgram, ProtocolType.Udp);
-                await socket.ConnectAsync(member.Host, member.Port); // sends nothing
+                // Connecting a UDP socket only selects a route and sends no packets.
+                await socket.ConnectAsync(member.Host, member.Port);
                 var mtu = new byte[4];
                 if (!OperatingSystem.IsLinux() || socket.GetRawSocketOption(LevelIp, IpMtu, mtu) != mtu.Length)
                     continue;
@@ -88,8 +93,8 @@ internal static class MachineChecks
                     found.Add(
                         new Finding(
                             where,
-                            $"The network to {member} takes packets of {few} bytes; {LeastMtu} are needed (MTU).",
-                            $"ip route get {member.Host} tells the device; then ip link set DEVICE mtu 1500."
+                            $"The path MTU to {member} is {few} bytes, but at least {LeastMtu} bytes are required.",
+                            $"Run 'ip route get {member.Host}' to find the network device, and then run 'ip link set DEVICE mtu 1500'."
                         )
                     );
                 }
@@ -99,8 +104,8 @@ internal static class MachineChecks
                 found.Add(
                     new Finding(
                         where,
-                        $"There is no way to {member}: {e.Message}.",
-                        "Correct firecloud.members, or this machine's routes and name server."
+                        $"Cannot resolve or route to {member}: {e.Message}.",
+                        "Check firecloud.members and the routing and DNS configuration of this machine."
                     )
                 );
             }
@@ -108,7 +113,8 @@ internal static class MachineChecks
         return found;
     }
 
-    // A node that once ran as another user, root say, leaves files that this one can't change.
+    // Returns an error message for the first file that the current user cannot write, or null if there is no such file. Such
+    // files remain after a node has run as another user, such as root.
     private static string? Foreign(string folder)
     {
         foreach (var file in Directory.EnumerateFiles(folder, "*", SearchOption.AllDirectories))
@@ -119,7 +125,7 @@ internal static class MachineChecks
             }
             catch (UnauthorizedAccessException)
             {
-                return $"{file} belongs to another user.";
+                return $"The current user does not have write access to {file}.";
             }
         }
         return null;
@@ -129,7 +135,7 @@ internal static class MachineChecks
     {
         var folder = settings.Storage.Folder;
         return StoreFolder.IsLocked(folder)
-            ? [new Finding(where, $"{folder} is in use by another process.", "Stop that process before you start the node.")]
+            ? [new Finding(where, $"The data directory {folder} is in use by another process.", "Stop that process before you start the node.")]
             : [.. Folder(folder, where), .. StartupChecks.FindInStore(settings)];
     }
 
@@ -151,8 +157,8 @@ internal static class MachineChecks
                 found.Add(
                     new Finding(
                         where,
-                        $"The disk of {folder} has {free >> 20} MiB left.",
-                        "Free space, or choose another folder."
+                        $"The disk that contains {folder} has only {free >> 20} MiB of free space.",
+                        "Free up disk space or choose a different data directory."
                     )
                 );
             using (var stream = new FileStream(file, FileMode.CreateNew, FileAccess.Write, FileShare.Delete))
@@ -173,9 +179,9 @@ internal static class MachineChecks
                             where,
                             string.Create(
                                 CultureInfo.InvariantCulture,
-                                $"The disk of {folder} takes {each:0} ms to sync a write; each put waits for that."
+                                $"The disk that contains {folder} takes {each:0} ms per fsync, which delays every write."
                             ),
-                            "Use an SSD, or one with a protected cache."
+                            "Use an SSD or a disk with a battery-backed write cache."
                         )
                     );
                 }
@@ -186,8 +192,8 @@ internal static class MachineChecks
             found.Add(
                 new Finding(
                     where,
-                    $"{folder} can't be written: {e.Message}",
-                    $"chown -R {Environment.UserName} {folder}, or run the node as its owner."
+                    $"Cannot write to the data directory {folder}: {e.Message}",
+                    $"Run 'chown -R {Environment.UserName} {folder}', or run the node as the owner of the directory."
                 )
             );
         }

@@ -16,7 +16,7 @@ namespace Firecloud.Host.Doctor;
 /// </summary>
 internal static class StartupChecks
 {
-    private const string Remedy = "Correct this before you start the node.";
+    private const string Remedy = "Fix this problem before you start the node.";
 
     // The temporary ActorSystem that the checks create has no peers and uses an ephemeral port, so that it cannot disturb a
     // running node.
@@ -31,16 +31,16 @@ internal static class StartupChecks
         var sockets = new List<Socket>();
         if (LeastMemory.Fault(GC.GetGCMemoryInfo().TotalAvailableMemoryBytes) is { } fault)
             found.Add(new Finding($"{settings.Address}", fault, Remedy));
-        await CheckAsync("Akka cannot start: ", () =>
+        await CheckAsync("Failed to start the actor system: ", () =>
             AkkaOverUdp.CreateSystem("firecloud", Isolated.WithFallback(config)).Terminate()
         );
         if (settings.Http is not null || settings.Resp.Listen is not null)
             await CheckAsync("", () => Task.FromResult(RespTls.Load(settings.Resp)));
         if (settings.Http is { } http)
-            await CheckAsync($"TCP {http} can't be used (firecloud.http.listen): ", () => ListenAsync(http));
+            await CheckAsync($"Cannot listen on TCP address {http} (firecloud.http.listen): ", () => ListenAsync(http));
         if (settings.Resp.Listen is { } resp)
         {
-            await CheckAsync($"TCP {resp} can't be used (firecloud.resp.listen): ", () => ListenAsync(resp));
+            await CheckAsync($"Cannot listen on TCP address {resp} (firecloud.resp.listen): ", () => ListenAsync(resp));
             await CheckAsync("", () => Task.FromResult(RespServer.ConnectionLimits(settings.Resp)));
         }
         sockets.ForEach(socket => socket.Dispose());
@@ -77,7 +77,7 @@ internal static class StartupChecks
         }
         catch (DamagedStoreException e)
         {
-            const string Consequence = "Check the disk. A start moves this store aside and recovers from the other members.";
+            const string Consequence = "Check the health of the disk. At the next start, the node moves the corrupt data aside and recovers from the other members.";
             return [new Finding($"{settings.Address}", e.Message, Consequence)];
         }
         catch (Exception e)

@@ -4,8 +4,8 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Jobs;
 
-/// <summary>Describes how a job ended.</summary>
-/// <param name="ExitCode">The command's exit code, or 128 + n if signal n ended it.</param>
+/// <summary>Describes how a job, which is a supervised command and all of its descendant processes, ended.</summary>
+/// <param name="ExitCode">The exit code of the command, or 128 + n if signal n terminated the command.</param>
 /// <param name="WasRevoked">True if the job lost its permission to run (the lock) before all of its processes had ended.</param>
 /// <param name="LeftProcesses">
 /// True if the command exited while other processes of the job were still running. Those processes were terminated.
@@ -24,13 +24,15 @@ internal sealed record JobResult(int ExitCode, bool WasRevoked, bool LeftProcess
 /// shells with job control) remain its descendants and are found in /proc.
 /// </remarks>
 /// <param name="grace">The time between the first termination signal and SIGKILL.</param>
-/// <param name="mayRun">Returns false once the job must be killed immediately.</param>
-/// <param name="warn">Reports a problem while the job is running.</param>
+/// <param name="mayRun">
+/// A callback that returns false when the job must be killed immediately, for example because the lock was lost.
+/// </param>
+/// <param name="warn">A callback that reports a warning while the job is running.</param>
 internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn)
 {
     private const int PollMs = 20;
 
-    // How long remaining processes may keep running after the command exits, so that a filter such as tee can finish.
+    // The time for which remaining processes may keep running after the command exits, so that a filter such as tee can finish.
     private const int DrainMs = 500;
     private const int UnkillableMs = 5000;
     private const int SetChildSubreaper = 36; // PR_SET_CHILD_SUBREAPER
@@ -48,7 +50,7 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
     private bool _wantsTerminal;
     private bool _hadTerminal;
 
-    /// <summary>Forwards a termination signal to the job and starts the grace period. Any thread may call this.</summary>
+    /// <summary>Forwards a termination signal to the job and starts the grace period. This method is thread-safe.</summary>
     public void Terminate(int signal)
     {
         _signals.Enqueue(signal);
@@ -56,9 +58,9 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
     }
 
     /// <summary>Starts the command and blocks until the job has ended.</summary>
-    /// <param name="path">The program file.</param>
+    /// <param name="path">The path of the executable file.</param>
     /// <param name="arguments">The program name and its arguments.</param>
-    /// <param name="variable">One environment variable to add.</param>
+    /// <param name="variable">An environment variable to add to the environment of the command.</param>
     /// <exception cref="Win32Exception">The program cannot be executed.</exception>
     public JobResult Run(string path, string[] arguments, (string Name, string Value) variable)
     {
@@ -103,7 +105,8 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
             if (_exitCode is { } code && HasEnded())
                 return new JobResult(code, revoked, left, killed && !revoked, _endedBySigint && _hadTerminal && !forwarded);
 
-            var now = TimeProvider.System.MonotonicMs(); // Child processes run in real time.
+            // Use the system clock, because child processes always run in real time.
+            var now = TimeProvider.System.MonotonicMs();
             while (_signals.TryDequeue(out var signal))
             {
                 forwarded = true;
@@ -127,7 +130,7 @@ internal sealed class Job(TimeSpan grace, Func<bool> mayRun, Action<string> warn
             {
                 warnAt = Never - 1;
                 var ids = string.Join(", ", ProcessTable.Descendants(_unrelated).Select(p => p.Id));
-                warn($"SIGKILL did not end these processes: {ids}. They may belong to another user; end them manually.");
+                warn($"These processes are still running after SIGKILL: {ids}. They may belong to another user. Terminate them manually.");
             }
         }
 

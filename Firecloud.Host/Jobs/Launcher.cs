@@ -32,8 +32,8 @@ internal static class Launcher
     // sets SIGPIPE to SIG_IGN, and glibc's posix_spawn does the same for its internal signals 32 and 33.
     private static readonly int[] AlwaysDefault = [Libc.SigPipe, 32, 33];
 
-    /// <summary>Resolves a program name through PATH. A name that contains a slash is used as it is.</summary>
-    /// <returns>The first executable match, otherwise the first match, otherwise null.</returns>
+    /// <summary>Resolves a program name through PATH. A name that contains a slash is returned unchanged.</summary>
+    /// <returns>The first executable match. If no match is executable, the first match, or null if there is no match.</returns>
     public static string? Find(string name)
     {
         if (name.Contains('/', StringComparison.Ordinal))
@@ -48,9 +48,9 @@ internal static class Launcher
     }
 
     /// <summary>Starts a program with the caller's environment and returns its process ID, which is also its group ID.</summary>
-    /// <param name="path">The result of <see cref="Find"/>.</param>
+    /// <param name="path">The path of the executable file, as returned by <see cref="Find"/>.</param>
     /// <param name="arguments">The program name and its arguments.</param>
-    /// <param name="variable">One variable to add or replace.</param>
+    /// <param name="variable">An environment variable to add or replace.</param>
     /// <param name="defaultSignals">
     /// The signals to reset to their default action in the program, because this process ignores them although its caller did
     /// not.
@@ -81,8 +81,8 @@ internal static class Launcher
 
     /// <summary>Starts a shell script with an empty environment and returns its process ID.</summary>
     /// <param name="script">The text of the script.</param>
-    /// <param name="input">The file descriptor that becomes its standard input.</param>
-    /// <exception cref="Win32Exception">The system has no shell.</exception>
+    /// <param name="input">The file descriptor that becomes the standard input of the script.</param>
+    /// <exception cref="Win32Exception">The shell cannot be started.</exception>
     public static int StartScript(string script, int input) => Spawn(Shell, [Shell, "-c", script], [], [], input);
 
     private static bool IsBinary(string path)

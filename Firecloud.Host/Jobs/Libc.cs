@@ -3,7 +3,7 @@ using System.Text;
 
 namespace Firecloud.Host.Jobs;
 
-/// <summary>The Linux process, signal and terminal calls that .NET does not expose.</summary>
+/// <summary>Declares the Linux process, signal and terminal functions that .NET does not expose.</summary>
 internal static class Libc
 {
     public const int SigHup = 1;
@@ -30,7 +30,9 @@ internal static class Libc
     /// <summary>Encodes text as a null-terminated UTF-8 string.</summary>
     public static byte[] CString(string text) => Encoding.UTF8.GetBytes(text + '\0');
 
-    /// <summary>Returns true if the process group has a member, even one that this process may not signal.</summary>
+    /// <summary>
+    /// Returns true if the process group contains any process, even if this process lacks the permission to signal it.
+    /// </summary>
     public static bool GroupExists(int group) => kill(-group, 0) == 0 || Marshal.GetLastPInvokeError() == NotPermitted;
 
     [DllImport("libc", SetLastError = true), DefaultDllImportSearchPaths(Safe)]

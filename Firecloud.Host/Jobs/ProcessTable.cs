@@ -6,7 +6,7 @@ namespace Firecloud.Host.Jobs;
 internal static class ProcessTable
 {
     /// <summary>Lists all descendants, including those that have exited and are not yet reaped.</summary>
-    /// <param name="excluded">Processes to omit, together with their descendants.</param>
+    /// <param name="excluded">The IDs of the processes to omit, together with their descendants.</param>
     public static List<(int Id, int Group)> Descendants(HashSet<int> excluded)
     {
         var children = ReadAll().Where(p => !excluded.Contains(p.Id)).ToLookup(p => p.Parent, p => (p.Id, p.Group));

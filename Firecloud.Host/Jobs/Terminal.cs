@@ -1,17 +1,22 @@
 namespace Firecloud.Host.Jobs;
 
-/// <summary>The controlling terminal of this process. Without a terminal, no group is in the foreground.</summary>
+/// <summary>
+/// Provides access to the controlling terminal of this process. If there is no terminal, no process group is in the foreground.
+/// </summary>
 internal static class Terminal
 {
     private static readonly int Descriptor = Libc.open(Libc.CString("/dev/tty"), Libc.CloseOnExec);
 
-    /// <summary>The process group that may read the terminal and receives Ctrl-C, or -1 without a terminal.</summary>
+    /// <summary>
+    /// Gets or sets the foreground process group, which may read from the terminal and receives Ctrl-C. The value is -1 if there
+    /// is no terminal.
+    /// </summary>
     public static int ForegroundGroup
     {
         get => Libc.tcgetpgrp(Descriptor);
         set => _ = Libc.tcsetpgrp(Descriptor, value);
     }
 
-    /// <summary>True if this process is in the foreground group.</summary>
+    /// <summary>Gets a value indicating whether this process is in the foreground process group.</summary>
     public static bool IsForeground => ForegroundGroup == Libc.getpgrp();
 }

@@ -36,13 +36,15 @@ internal sealed class Watchdog : IDisposable
         }
     }
 
-    /// <summary>Sets the process group to kill.</summary>
+    /// <summary>Sets the process group that the watchdog kills if this process dies.</summary>
     public void Arm(int group) => WriteLine($"{group}");
 
-    /// <summary>Reports that the group has ended, so that the watchdog exits without killing anything.</summary>
+    /// <summary>
+    /// Notifies the watchdog that the process group has exited, so that the watchdog exits without killing any process.
+    /// </summary>
     public void Disarm() => WriteLine("done");
 
-    /// <summary>Ends the watchdog. If it is still armed, it kills the group.</summary>
+    /// <summary>Stops the watchdog. If the watchdog is still armed, it kills the process group.</summary>
     public void Dispose() => _pipe.Dispose();
 
     private void WriteLine(string line)

@@ -2,25 +2,25 @@ using System.Buffers.Text;
 
 namespace Firecloud.Host.Kv739;
 
-/// <summary>One datagram of the original's clients, taken apart.</summary>
-/// <param name="IsPut">PUT, else GET.</param>
-/// <param name="Key">1 to 128 bytes, without brackets.</param>
-/// <param name="Value">PUT: 0 to 2,048 bytes, without brackets.</param>
-/// <param name="Id">Chosen by the client.</param>
+/// <summary>A parsed request datagram of the legacy kv739 text protocol.</summary>
+/// <param name="IsPut">True for a PUT request, false for a GET request.</param>
+/// <param name="Key">The key, 1 to 128 bytes long. It contains no square brackets.</param>
+/// <param name="Value">The value of a PUT request, 0 to 2,048 bytes long. It contains no square brackets.</param>
+/// <param name="Id">The request ID, which the client chooses.</param>
 internal sealed record Kv739Request(bool IsPut, byte[] Key, byte[] Value, ulong Id)
 {
-    /// <summary>Longest key, bytes.</summary>
+    /// <summary>The maximum length of a key, in bytes.</summary>
     public const int MaxKey = 128;
 
-    /// <summary>Longest value, bytes.</summary>
+    /// <summary>The maximum length of a value, in bytes.</summary>
     public const int MaxValue = 2048;
 
-    /// <summary>Reads <c>GET [key] [id]</c> or <c>PUT [key] [value] [id]</c>.</summary>
-    /// <param name="text">A datagram.</param>
-    /// <returns>Null where the text does not parse: such text gets no answer.</returns>
+    /// <summary>Parses a datagram of the form <c>GET [key] [id]</c> or <c>PUT [key] [value] [id]</c>.</summary>
+    /// <param name="text">The content of the datagram.</param>
+    /// <returns>The request, or null if the datagram is malformed. The server does not respond to malformed datagrams.</returns>
     public static Kv739Request? TryParse(ReadOnlySpan<byte> text)
     {
-        // Some senders end the text with a NUL or a line feed.
+        // Some clients terminate the request with a NUL byte or a line feed.
         text = text.TrimEnd("\0\r\n "u8);
         var isPut = text.StartsWith("PUT "u8);
         if (!isPut && !text.StartsWith("GET "u8))
@@ -40,10 +40,13 @@ internal sealed record Kv739Request(bool IsPut, byte[] Key, byte[] Value, ulong 
         return isNumber ? new Kv739Request(isPut, text[key].ToArray(), text[value].ToArray(), id) : null;
     }
 
-    /// <summary>True for a value that can be sent back: short enough, and without brackets.</summary>
+    /// <summary>
+    /// Returns true if a kv739 response can carry the value, which must be within the length limit and contain no square
+    /// brackets.
+    /// </summary>
     public static bool Fits(ReadOnlySpan<byte> value) => value.Length <= MaxValue && value.IndexOfAny((byte)'[', (byte)']') < 0;
 
-    // [field], then one space unless the text ends.
+    // Reads a field in square brackets and the single space that follows it. The last field has no trailing space.
     private static bool TryField(ReadOnlySpan<byte> text, ref int at, out Range field)
     {
         field = 0..0;

@@ -1,9 +1,12 @@
-// Kv739Server.cs - the original's datagrams (docs/kv739.md) on the node's own UDP port.
+// Serves the legacy kv739 text protocol (docs/kv739.md) on the node's UDP port.
 //
-// An id of one client address is one request, whichever node it reaches. The first node that sees it notes, as a key of the
-// store itself, the newest version of the key's shard known then: the claim. Every node that sees the same id finds that claim
-// and runs the request as a further attempt above that version (protocol.md section 6, rule 5), so it is applied at most once.
-// A claim expires after ten minutes; a datagram that the network kept longer counts as new. Claims cost one more write each.
+// A client address and a request ID together identify a request, regardless of which node receives it. The first node that
+// receives a PUT stores a claim, which is a reserved key that holds the latest known version of the target key's shard. Every
+// node that receives the same ID reads the claim and runs the request as a retry with that version as its floor. The request is
+// therefore applied at most once (see the deduplication watermark rule in docs/protocol.md).
+//
+// Each claim costs one additional write and expires after ten minutes. A datagram that is delayed for longer is treated as a new
+// request.
 using System.Collections.Concurrent;
 using System.IO.Hashing;
 using System.Net;
@@ -17,7 +20,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Kv739;
 
-/// <summary>Answers GET and PUT datagrams.</summary>
+/// <summary>Serves GET and PUT datagrams of the legacy kv739 text protocol.</summary>
 internal sealed class Kv739Server : IAsyncDisposable
 {
     private const int TimeoutMs = 3000;
@@ -25,7 +28,9 @@ internal sealed class Kv739Server : IAsyncDisposable
     private const long KeptMs = 600_000;
     private static readonly TimeSpan Sweep = TimeSpan.FromSeconds(30);
 
-    /// <summary>Sets a value that expires, where there is none.</summary>
+    /// <summary>
+    /// The update that creates a claim on a request ID. It sets an expiring value only if the key does not exist.
+    /// </summary>
     internal static readonly Update NewClaim = new()
     {
         If = UpdateCondition.Absent,
@@ -37,7 +42,8 @@ internal sealed class Kv739Server : IAsyncDisposable
     private readonly FirecloudNode _node;
     private readonly TimeProvider _time;
     private readonly ConcurrentDictionary<(IPEndPoint, ulong), bool> _underWay = new();
-    private readonly ConcurrentQueue<long> _claims = new(); // when each was written; they expire by themselves
+    // The creation times of this node's claims. The claims expire in the store automatically.
+    private readonly ConcurrentQueue<long> _claims = new();
     private readonly ITimer _sweeper;
 
     private Kv739Server(ActorSystem system, FirecloudNode node)
@@ -60,12 +66,12 @@ internal sealed class Kv739Server : IAsyncDisposable
             await UdpTransport.Manage(_system, new SetTextHandler(null));
     }
 
-    /// <summary>Takes one datagram; its answer comes later.</summary>
+    /// <summary>Starts processing a request datagram. The response is sent asynchronously.</summary>
     internal void OnText(ReadOnlySpan<byte> text, IDatagramReply reply)
     {
         if (Kv739Request.TryParse(text) is not { } request)
             return;
-        // The same text again while it is under way: its answer goes to the same address.
+        // A duplicate of an in-flight request can be dropped, because the response to the original goes to the same address.
         if (_underWay.Count >= MaxUnderWay || !_underWay.TryAdd((reply.From, request.Id), true))
             return;
         _ = AnswerAsync(request, reply);
@@ -97,7 +103,7 @@ internal sealed class Kv739Server : IAsyncDisposable
     private async Task<OperationResult> PutAsync(Kv739Request request, IPEndPoint client)
     {
         if (_claims.Count >= _node.Settings.Kv739MaxIds)
-            return OperationResult.Refused(RefusalReason.Busy, "Too many ids.");
+            return OperationResult.Refused(RefusalReason.Busy, "The node has reached its limit of tracked kv739 request IDs.");
         var claim = ReservedKeys.Create($"kv739 {client} {request.Id}");
         var floor = await _node.FloorAsync(new Key(request.Key));
         var claiming = Operation.Of(NewClaim, Encoding.ASCII.GetBytes(floor.ToString()), KeptMs) with { ExpiresFromNow = true };
@@ -110,7 +116,7 @@ internal sealed class Kv739Server : IAsyncDisposable
         }
         else if (!claimed.ValueKnown || !EntryVersion.TryParse(Encoding.ASCII.GetString(claimed.Value ?? []), out floor))
         {
-            return OperationResult.Unknown("The claim of this id can't be read any more.");
+            return OperationResult.Unknown("The deduplication claim for this request ID can no longer be read.");
         }
         var id = new RequestId(XxHash3.HashToUInt64(Encoding.ASCII.GetBytes($"kv739 {client}")), request.Id);
         return await RunAsync(request.Key, Operation.Put(request.Value, returnsOld: true), (id, floor));

@@ -10,8 +10,8 @@ using Microsoft.Extensions.Logging.Console;
 namespace Firecloud.Host.Logs;
 
 /// <summary>
-/// Loggers in the forms of .NET's console: for people, for systemd's journal, or as JSON. The lines go by <see cref="LogWriter"/>,
-/// for .NET's own writer ends with the first error of the output.
+/// Provides loggers that use the .NET console formatters (simple, systemd or JSON). The lines are written through
+/// <see cref="LogWriter"/>, because the built-in console logger stops permanently after its first write error.
 /// </summary>
 internal sealed class LineLoggers(ConsoleFormatter formatter, LogWriter writer) : ILoggerProvider
 {
@@ -20,8 +20,9 @@ internal sealed class LineLoggers(ConsoleFormatter formatter, LogWriter writer) 
     public static void AddTo(ILoggingBuilder logging, LogFormat format)
     {
         logging
-            .SetMinimumLevel(LogLevel.Trace) // akka.loglevel decides
-            .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None) // what ends the host is said once, in words
+            .SetMinimumLevel(LogLevel.Trace) // Allow all levels here, because akka.loglevel does the filtering.
+            // RunCommand already prints startup failures, so suppress the host's duplicate.
+            .AddFilter("Microsoft.Extensions.Hosting", LogLevel.None)
             .AddSimpleConsole(o => (o.SingleLine, o.ColorBehavior) = (true, LoggerColorBehavior.Disabled))
             .AddSystemdConsole()
             .AddJsonConsole();
@@ -29,7 +30,8 @@ internal sealed class LineLoggers(ConsoleFormatter formatter, LogWriter writer) 
         logging.Services.Configure<JsonConsoleFormatterOptions>(o =>
             (o.UseUtcTimestamp, o.TimestampFormat) = (true, Time.Trim())
         );
-        logging.Services.RemoveAll<ILoggerProvider>(); // the formatters stay
+        // Remove the built-in providers, but keep their formatters registered.
+        logging.Services.RemoveAll<ILoggerProvider>();
         var name = format switch
         {
             LogFormat.Json => ConsoleFormatterNames.Json,
@@ -44,7 +46,7 @@ internal sealed class LineLoggers(ConsoleFormatter formatter, LogWriter writer) 
 
     public ILogger CreateLogger(string categoryName) => new LineLogger(categoryName, formatter, writer);
 
-    public void Dispose() { } // the writer is the process's
+    public void Dispose() { } // The writer is shared by the whole process and is not disposed here.
 
     private sealed class LineLogger(string category, ConsoleFormatter formatter, LogWriter writer) : ILogger
     {

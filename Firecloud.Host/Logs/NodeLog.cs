@@ -7,18 +7,26 @@ using LogLevel = Microsoft.Extensions.Logging.LogLevel;
 
 namespace Firecloud.Host.Logs;
 
-/// <summary>Akka's log, on its way to the node's loggers (akka.stdout-logger-class).</summary>
+/// <summary>
+/// Forwards Akka log events to the node's <see cref="ILoggerFactory"/>. This class is registered as akka.stdout-logger-class.
+/// </summary>
 internal sealed class NodeLog : AkkaLog
 {
-    private const int IdLength = 4; // F204
+    private const int IdLength = 4; // The length of an event ID prefix such as "F204".
 
-    /// <summary>Weaker than what a user writes, stronger than the transport's own choice.</summary>
+    /// <summary>
+    /// Gets the configuration that registers this logger. It overrides the default of the transport, and user settings override
+    /// it.
+    /// </summary>
     public static Config Config { get; } =
         ConfigurationFactory.ParseString(
             $"akka.stdout-logger-class = \"{typeof(NodeLog).FullName}, {typeof(NodeLog).Assembly.GetName().Name}\""
         );
 
-    /// <summary>Where lines go. Akka creates its loggers by itself, and there is one node in this process.</summary>
+    /// <summary>
+    /// Gets or sets the logger factory that receives the log events. The property is static because Akka instantiates the logger
+    /// itself and a process runs only one node.
+    /// </summary>
     public static ILoggerFactory Loggers { get; set; } = LoggerFactory.Create(_ => { });
 
     /// <inheritdoc/>
@@ -28,7 +36,10 @@ internal sealed class NodeLog : AkkaLog
         Loggers.CreateLogger(CategoryOf(line.LogSource)).Log(LevelOf(line), id, text, line.Cause, (state, _) => state);
     }
 
-    /// <summary>Firecloud's own lines begin with a number that stays when the words change: F204.</summary>
+    /// <summary>
+    /// Splits a log message into its event ID and its text. Firecloud messages start with an ID such as F204, which stays the
+    /// same when the wording changes. Other messages get the ID 0.
+    /// </summary>
     public static (EventId Id, string Text) Parts(string line) =>
         line.Length > IdLength
         && line[0] == 'F'
@@ -38,8 +49,9 @@ internal sealed class NodeLog : AkkaLog
             : (0, line);
 
     /// <summary>
-    /// The last name of "akka.udp://firecloud@a:1/user/firecloud/links" or "remoting (akka://firecloud)", without what tells one
-    /// client's actor from another's: loggers are kept for ever.
+    /// Derives a logger category from an Akka log source, for example "links" from
+    /// "akka.udp://firecloud@a:1/user/firecloud/links" or "remoting" from "remoting (akka://firecloud)". Suffixes that identify
+    /// an individual client are removed, because the logger factory caches every category forever.
     /// </summary>
     public static string CategoryOf(string source)
     {

@@ -5,14 +5,16 @@ using Firecloud.Transport;
 namespace Firecloud.Host.Settings;
 
 /// <summary>
-/// Reads HOCON files; <c>include "other.conf"</c> is taken relative to the file. What nobody would read in them is an error.
+/// Reads HOCON configuration files and rejects unknown settings. The path in <c>include "other.conf"</c> is resolved relative to
+/// the including file.
 /// </summary>
 internal static class ConfigFiles
 {
     private const int MaxDepth = 8;
 
-    /// <exception cref="ConfigurationException">The file is missing, can't be read as HOCON, or holds what is no
-    /// setting.</exception>
+    /// <exception cref="ConfigurationException">
+    /// The file does not exist, is not valid HOCON, or contains an unknown setting.
+    /// </exception>
     public static Config Read(string file)
     {
         try
@@ -23,14 +25,14 @@ internal static class ConfigFiles
             KnownSettings.Check(config);
             foreach (var name in root.Value.GetObject().Items.Keys)
             {
-                // Others are there for substitutions.
+                // A top-level key outside these two sections is allowed only if a substitution refers to it.
                 if (
                     name is "akka" or "firecloud"
                     || root.Substitutions.Any(s => $"{s.Path}.".StartsWith($"{name}.", StringComparison.Ordinal))
                 )
                     continue;
                 throw new ConfigurationException(
-                    $"{file}: nothing reads {name}. Settings are in the sections firecloud and akka."
+                    $"{file}: unknown top-level key '{name}'. Settings must be in the firecloud or akka section."
                 );
             }
             return config;
@@ -38,7 +40,7 @@ internal static class ConfigFiles
         catch (Exception e) when (e is not (ConfigurationException or IOException or UnauthorizedAccessException))
         {
             throw new ConfigurationException(
-                $"{file} can't be read as HOCON: {e.Message}. Write one 'key = value' per line; ${{path}} stands for another setting.",
+                $"Failed to parse {file} as HOCON: {e.Message}. Use one 'key = value' per line, and ${{path}} to refer to another setting.",
                 e
             );
         }
@@ -48,11 +50,11 @@ internal static class ConfigFiles
     {
         if (depth > MaxDepth)
             throw new ConfigurationException(
-                $"{file}: files are included more than {MaxDepth} deep; do they include each other?"
+                $"{file}: includes are nested more than {MaxDepth} levels deep. Check for circular includes."
             );
         if (!File.Exists(file))
             throw new ConfigurationException(
-                $"{file} does not exist; give the path of a HOCON file, for example hocon/node-0.conf."
+                $"The configuration file {file} does not exist. Specify the path of a HOCON file, for example hocon/node-0.conf."
             );
         var folder = Path.GetDirectoryName(file)!;
         var text = File.ReadAllText(file);

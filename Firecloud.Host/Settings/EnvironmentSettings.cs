@@ -6,8 +6,8 @@ using Firecloud.Transport;
 namespace Firecloud.Host.Settings;
 
 /// <summary>
-/// Settings from the environment, as containers get them: <c>FIRECLOUD__STORAGE__WRITE_BUFFER</c> is
-/// <c>firecloud.storage.write-buffer</c>, and <c>AKKA__LOGLEVEL</c> is <c>akka.loglevel</c>.
+/// Reads settings from environment variables. For example, <c>FIRECLOUD__STORAGE__WRITE_BUFFER</c> sets
+/// <c>firecloud.storage.write-buffer</c>, and <c>AKKA__LOGLEVEL</c> sets <c>akka.loglevel</c>.
 /// </summary>
 internal static partial class EnvironmentSettings
 {
@@ -26,9 +26,14 @@ internal static partial class EnvironmentSettings
         "FIRECLOUD__RESP__TLS__CLIENT_CRL",
     ];
 
-    /// <summary>Each variable that is a setting, as a layer of its own.</summary>
-    /// <param name="variables">Name and value.</param>
-    /// <exception cref="ConfigurationException">A variable names no setting; the message says which and the nearest one.</exception>
+    /// <summary>
+    /// Returns one settings layer for each environment variable that starts with <c>FIRECLOUD__</c> or <c>AKKA__</c>.
+    /// </summary>
+    /// <param name="variables">The names and values of the environment variables.</param>
+    /// <exception cref="ConfigurationException">
+    /// A variable has an invalid value or does not match a known setting. For an unknown setting, the message suggests the most
+    /// similar name.
+    /// </exception>
     public static IReadOnlyList<SettingsLayer> Read(IEnumerable<KeyValuePair<string, string>> variables)
     {
         var all = variables.ToList();
@@ -38,7 +43,7 @@ internal static partial class EnvironmentSettings
             .. all.Where(v => Beginnings.Any(b => v.Key.StartsWith(b, StringComparison.Ordinal)))
                 .OrderBy(v => v.Key.Length)
                 .ThenBy(v => v.Key, StringComparer.Ordinal)
-                // NAME__0, NAME__1 and so on are a list, as .NET has it.
+                // Combine NAME__0, NAME__1 and so on into one list, following the .NET configuration convention.
                 .GroupBy(v => Number().Replace(v.Key, ""))
                 .Select(g => Read(g.Key, string.Join(',', g.Select(v => v.Value)), isNumbered: g.Any(v => v.Key != g.Key))),
         ];
@@ -51,7 +56,7 @@ internal static partial class EnvironmentSettings
         foreach (var expected in SecurityVariables.Except(names))
         {
             if (names.Find(name => Letters(name) == Letters(expected)) is { } misspelled)
-                throw new ConfigurationException($"{misspelled} in the environment is not a setting. Rename it to {expected}.");
+                throw new ConfigurationException($"The environment variable {misspelled} does not match a setting. Rename it to {expected}.");
         }
 
         static string Letters(string name) => string.Concat(name.Where(char.IsAsciiLetter)).ToUpperInvariant();
@@ -68,13 +73,13 @@ internal static partial class EnvironmentSettings
         }
         catch (Exception e) when (e is not OutOfMemoryException)
         {
-            // What Akka's reader says has the value in it, which may be a secret.
-            var why = e is ConfigurationException ? e.Message : "it can't be read as HOCON.";
-            throw new ConfigurationException($"{name} in the environment can't be used: {why}");
+            // Do not include the message of the HOCON parser, because it contains the value, which may be a secret.
+            var why = e is ConfigurationException ? e.Message : "The value is not valid HOCON.";
+            throw new ConfigurationException($"Invalid environment variable {name}: {why}");
         }
     }
 
-    // A list is as in HOCON, or its items with commas between.
+    // Converts the value of a variable to HOCON. A list may be specified in HOCON syntax or as comma-separated items.
     private static string Hocon(string path, string value, bool isNumbered)
     {
         var isList = KnownSettings.IsList(path);
@@ -84,7 +89,7 @@ internal static partial class EnvironmentSettings
         if (items.Length == 0 && (isList || path.StartsWith("firecloud.resp.tls.", StringComparison.Ordinal)))
         {
             throw new ConfigurationException(
-                $"{path} is empty. Set a value or unset the variable{(isList ? "; write [] for an empty list" : "")}."
+                $"{path} is empty. Set a value or unset the variable.{(isList ? " Use [] for an empty list." : "")}"
             );
         }
         if (!isList && !isNumbered)

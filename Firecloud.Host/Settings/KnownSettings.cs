@@ -6,10 +6,12 @@ using Firecloud.Transport;
 
 namespace Firecloud.Host.Settings;
 
-/// <summary>What a node reads: Firecloud's own settings, the transport's, and Akka's.</summary>
+/// <summary>
+/// Validates a configuration against all settings that a node supports: those of Firecloud, the transport and Akka.
+/// </summary>
 internal static class KnownSettings
 {
-    // Below these names are the user's.
+    // These sections contain user-defined keys, so their contents are not checked for unknown settings.
     private static readonly string[] OpenSections =
     [
         "akka.actor.deployment",
@@ -29,7 +31,7 @@ internal static class KnownSettings
             .WithFallback(ConfigurationFactory.Default())
     );
 
-    /// <summary>Firecloud's own with their defaults, and the transport's.</summary>
+    /// <summary>Gets the default values of the Firecloud and transport settings.</summary>
     public static Config Defaults { get; } = NodeSettings.Reference.WithFallback(UdpTransport.DefaultConfig());
 
     /// <summary>Rejects unknown settings and settings of the wrong type.</summary>
@@ -42,8 +44,8 @@ internal static class KnownSettings
         UnknownKeys.Refuse(user, Akka.Value, "akka", OpenSections);
     }
 
-    /// <summary>True for a setting that holds several values.</summary>
-    /// <param name="path">For example firecloud.members.</param>
+    /// <summary>Returns true if the value of a setting is a list.</summary>
+    /// <param name="path">The path of the setting, for example firecloud.members.</param>
     public static bool IsList(string path) =>
         SettingTypes.IsList(SettingTypes.Find(Defaults, path) ?? SettingTypes.Find(Akka.Value, path));
 }

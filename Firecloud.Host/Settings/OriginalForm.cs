@@ -5,28 +5,31 @@ using Firecloud.Transport;
 
 namespace Firecloud.Host.Settings;
 
-/// <summary>INDEX host:port host:port host:port host:port, as the original server was started.</summary>
+/// <summary>
+/// Parses the legacy command line <c>INDEX host:port host:port ...</c>, which specifies the index of this node and the addresses
+/// of all members.
+/// </summary>
 internal static class OriginalForm
 {
-    /// <summary>The configuration that the arguments stand for.</summary>
-    /// <param name="arguments">INDEX from 0, then every member's address.</param>
-    /// <exception cref="ConfigurationException">An argument can't work; the message says which.</exception>
+    /// <summary>Converts the legacy arguments into the equivalent configuration.</summary>
+    /// <param name="arguments">The zero-based index of this node, followed by the address of every member.</param>
+    /// <exception cref="ConfigurationException">The index or an address is invalid.</exception>
     public static Config Read(IReadOnlyList<string> arguments)
     {
         var addresses = arguments.Skip(1).ToArray();
         if (!int.TryParse(arguments[0], NumberStyles.None, CultureInfo.InvariantCulture, out var index))
         {
-            throw new ConfigurationException($"'{arguments[0]}' is neither a command nor an INDEX, a number from 0. See --help.");
+            throw new ConfigurationException($"'{arguments[0]}' is not a known command or a zero-based node index. Run 'firecloud --help' for usage.");
         }
         if (addresses.Length is < 1 or > Votes.MaxMembers)
         {
             throw new ConfigurationException(
-                $"{addresses.Length} addresses were given; give INDEX and 1 to {Votes.MaxMembers} of host:port."
+                $"INDEX must be followed by 1 to {Votes.MaxMembers} member addresses (host:port), but {addresses.Length} were specified."
             );
         }
         if (index >= addresses.Length)
         {
-            throw new ConfigurationException($"INDEX {index} is out of range; 0 to {addresses.Length - 1} are allowed.");
+            throw new ConfigurationException($"INDEX {index} is out of range. It must be less than the number of addresses ({addresses.Length}).");
         }
         var members = addresses.Select(Address).ToArray();
         var master = members.OrderBy(m => m.Host, StringComparer.Ordinal).ThenBy(m => m.Port).First();

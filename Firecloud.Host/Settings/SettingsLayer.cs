@@ -2,13 +2,13 @@ using Akka.Configuration;
 
 namespace Firecloud.Host.Settings;
 
-/// <summary>Settings that were given in one place.</summary>
-/// <param name="Source">Where: a file, a variable of the environment, an option.</param>
-/// <param name="Values">What was given there.</param>
+/// <summary>The settings from one configuration source.</summary>
+/// <param name="Source">The name of the source: a file path, an environment variable or a command-line option.</param>
+/// <param name="Values">The settings that the source specifies.</param>
 internal sealed record SettingsLayer(string Source, Config Values)
 {
-    /// <summary>All together, without defaults.</summary>
-    /// <param name="layers">The strongest first.</param>
+    /// <summary>Merges settings layers into one configuration, without adding default values.</summary>
+    /// <param name="layers">The layers to merge, highest precedence first.</param>
     public static Config Join(IEnumerable<SettingsLayer> layers) =>
         layers.Aggregate(Config.Empty, (above, layer) => above.WithFallback(layer.Values));
 }

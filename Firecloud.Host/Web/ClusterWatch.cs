@@ -7,16 +7,17 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>Something that changed, in words.</summary>
-/// <param name="AtMs">Milliseconds since 1970.</param>
-/// <param name="Node">Who says so, host:port.</param>
-/// <param name="Text">A sentence.</param>
-/// <param name="IsBad">Somebody may have to do something.</param>
+/// <summary>A human-readable change in the status of a node, which the web UI shows in its event list.</summary>
+/// <param name="AtMs">The time at which the change was observed, in Unix milliseconds.</param>
+/// <param name="Node">The address (host:port) of the node whose status changed.</param>
+/// <param name="Text">The description of the change.</param>
+/// <param name="IsBad">True if the change may require action by an operator.</param>
 internal sealed record ClusterEvent(long AtMs, string Node, string Text, bool IsBad);
 
 /// <summary>
-/// What every node says of itself, but for its clients: those are for administrators. All are asked while somebody looks, at most
-/// once a second whoever looks; else only this node, so that what happened meanwhile is known.
+/// Polls the status of the members for the web UI and records status changes as events. While the UI is open, all members are
+/// polled about once per second, regardless of the number of viewers. Otherwise only the local node is polled, so that its events
+/// are still recorded. Client lists are omitted, because only administrators may see them.
 /// </summary>
 internal sealed class ClusterWatch : IAsyncDisposable
 {
@@ -30,7 +31,7 @@ internal sealed class ClusterWatch : IAsyncDisposable
     private readonly CancellationTokenSource _stopping = new();
     private readonly SemaphoreSlim _turn = new(1);
     private readonly Dictionary<string, NodeStatus?> _last = [];
-    private readonly LinkedList<ClusterEvent> _events = new(); // the newest first
+    private readonly LinkedList<ClusterEvent> _events = new(); // Ordered from newest to oldest.
     private readonly Task _own;
     private byte[] _answer = [];
     private long _answeredMs = long.MinValue / 2;
@@ -41,10 +42,10 @@ internal sealed class ClusterWatch : IAsyncDisposable
         _own = WatchOwnAsync();
     }
 
-    /// <summary>Cancelled when the server stops.</summary>
+    /// <summary>Gets a token that is canceled when the HTTP server stops.</summary>
     public CancellationToken Stopping => _stopping.Token;
 
-    /// <summary>All statuses and the last events, as one line of JSON.</summary>
+    /// <summary>Returns the statuses of all members and the recent events as a single line of JSON.</summary>
     public async Task<byte[]> LookAsync()
     {
         await _turn.WaitAsync(_stopping.Token);
@@ -96,7 +97,7 @@ internal sealed class ClusterWatch : IAsyncDisposable
         }
         catch (OperationCanceledException)
         {
-            // The server stops.
+            // The server is stopping.
         }
     }
 
@@ -108,7 +109,7 @@ internal sealed class ClusterWatch : IAsyncDisposable
         }
         catch (Exception e) when (e is AskTimeoutException or FirecloudException or JsonException)
         {
-            return null; // silent, or of a version whose words are others
+            return null; // The node did not respond, or runs a version with an incompatible status format.
         }
     }
 

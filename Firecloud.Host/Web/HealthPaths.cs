@@ -7,14 +7,18 @@ using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>For whoever restarts nodes, or sends them work.</summary>
+/// <summary>Maps the liveness and readiness endpoints for orchestrators and load balancers.</summary>
 internal static class HealthPaths
 {
-    /// <summary>The node's actors answer: else it is to be started again.</summary>
+    /// <summary>
+    /// The path of the liveness probe, which succeeds if the node's actors respond. A node that fails this probe should be
+    /// restarted.
+    /// </summary>
     public const string Live = "/livez";
 
     /// <summary>
-    /// Requests here can be done. A node that merely lacks a quorum is not ready, and alive: starting it again would help nobody.
+    /// The path of the readiness probe, which succeeds if the node can serve requests. A node without a quorum is live but not
+    /// ready, because a restart would not restore the quorum.
     /// </summary>
     public const string Ready = "/readyz";
 
@@ -23,7 +27,7 @@ internal static class HealthPaths
 
     public static void Map(WebApplication web, FirecloudNode node, TimeProvider time)
     {
-        // Anybody may ask, as often as he likes: the node looks twice a second.
+        // The probes need no authentication, so cache the status to limit the load to two status requests per second.
         var (lastMs, last) = (long.MinValue / 2, Task.FromResult<NodeStatus>(null!));
         Task<NodeStatus> Look()
         {
@@ -40,19 +44,19 @@ internal static class HealthPaths
 
     private static async Task AnswerAsync(HttpContext context, Task<NodeStatus> look, bool isLive)
     {
-        var (isWell, words) = (false, "The node does not answer.");
+        var (isWell, words) = (false, "The node is not responding.");
         try
         {
             var status = await look;
             isWell = isLive || status.Serving;
             words =
                 isLive ? "ok"
-                : isWell ? "serves"
-                : $"{status.VotesReachable} of {status.VotesNeeded} votes needed are in reach. {status.Why}".TrimEnd();
+                : isWell ? "serving"
+                : $"The node is not serving requests (reachable votes: {status.VotesReachable}, quorum: {status.VotesNeeded}). {status.Why}".TrimEnd();
         }
         catch (AskTimeoutException)
         {
-            // As it stands.
+            // The node's actors did not respond in time, so keep the default failure response.
         }
         context.Response.StatusCode = isWell ? StatusCodes.Status200OK : StatusCodes.Status503ServiceUnavailable;
         context.Response.ContentType = "text/plain; charset=utf-8";

@@ -4,13 +4,13 @@ using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>Answers in JSON.</summary>
+/// <summary>Writes JSON responses for the HTTP API.</summary>
 internal static class Json
 {
-    // Nobody puts it into a page as it is.
+    // Relaxed escaping is safe here, because the JSON is never embedded directly in HTML.
     private static readonly JsonWriterOptions Options = new() { Encoder = JavaScriptEncoder.UnsafeRelaxedJsonEscaping };
 
-    /// <summary>Writes an answer.</summary>
+    /// <summary>Writes a response with the specified status code and a JSON object as its body.</summary>
     public static Task WriteAsync(HttpContext context, int status, Action<Utf8JsonWriter> write)
     {
         context.Response.StatusCode = status;
@@ -18,11 +18,13 @@ internal static class Json
         return context.Response.BodyWriter.WriteAsync(Bytes(write), context.RequestAborted).AsTask();
     }
 
-    /// <summary>Says why something was not done.</summary>
-    /// <param name="context">Whom to answer.</param>
-    /// <param name="status">HTTP's code.</param>
-    /// <param name="why">A sentence for people.</param>
-    /// <param name="answer">refused: certainly not done; unknown: it may have been.</param>
+    /// <summary>Writes an error response.</summary>
+    /// <param name="context">The context of the HTTP request.</param>
+    /// <param name="status">The HTTP status code.</param>
+    /// <param name="why">The human-readable error message.</param>
+    /// <param name="answer">
+    /// The outcome of the operation: "refused" if it had no effect, or "unknown" if it may have taken effect.
+    /// </param>
     public static Task RefuseAsync(HttpContext context, int status, string why, string answer = "refused") =>
         WriteAsync(context, status, json =>
         {
@@ -30,7 +32,7 @@ internal static class Json
             json.WriteString("answer", answer);
         });
 
-    /// <summary>One object on one line.</summary>
+    /// <summary>Serializes a JSON object to a single line of UTF-8.</summary>
     public static byte[] Bytes(Action<Utf8JsonWriter> write)
     {
         using var bytes = new MemoryStream();

@@ -14,7 +14,8 @@ using Microsoft.AspNetCore.Http.Features;
 namespace Firecloud.Host.Web;
 
 /// <summary>
-/// Keys over HTTP, for people who look after a cluster. A key stands in the path, each byte that is no letter as %XX.
+/// Maps the HTTP endpoints with which operators list, read, write and delete keys. The key is part of the URL path and is
+/// percent-encoded.
 /// </summary>
 internal sealed class KeyPaths
 {
@@ -23,7 +24,7 @@ internal sealed class KeyPaths
     private const int Rounds = 4;
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
 
-    private const int MostAtOnce = 16; // each may hold a value some times over
+    private const int MostAtOnce = 16; // Limits memory use, because each request may hold several copies of a value.
 
     private readonly SemaphoreSlim _places = new(MostAtOnce);
     private readonly FirecloudNode _node;
@@ -50,7 +51,8 @@ internal sealed class KeyPaths
         _ = long.TryParse(query["after"], CultureInfo.InvariantCulture, out var cursor);
         try
         {
-            // Where few keys begin so, many have to be looked at; who asked hears something within a while.
+            // A selective prefix may require scanning many keys, so limit the scan time and return a cursor with which the client
+            // can continue.
             var (found, clock) = (new List<Key>(), Stopwatch.StartNew());
             do
             {
@@ -91,13 +93,13 @@ internal sealed class KeyPaths
     {
         if (KeyOf(context) is not { Length: > 0 } key)
         {
-            await Json.RefuseAsync(context, StatusCodes.Status400BadRequest, $"Write the path as {Root}KEY.");
+            await Json.RefuseAsync(context, StatusCodes.Status400BadRequest, $"The key is missing. Use a path of the form {Root}KEY.");
             return;
         }
         var user = WebAccess.UserOf(context);
         if (AccessPolicy.Authorize(user, writes ? AccessLevel.Write : AccessLevel.Read, key) != AccessDecision.Allowed)
         {
-            await Json.RefuseAsync(context, StatusCodes.Status403Forbidden, $"User {user.Name} may not access this key.");
+            await Json.RefuseAsync(context, StatusCodes.Status403Forbidden, $"User {user.Name} does not have permission to access this key.");
             return;
         }
         await _places.WaitAsync(context.RequestAborted);
@@ -121,7 +123,7 @@ internal sealed class KeyPaths
         }
         if (entry is null)
         {
-            await Json.RefuseAsync(context, StatusCodes.Status404NotFound, "There is no such key.");
+            await Json.RefuseAsync(context, StatusCodes.Status404NotFound, "The key does not exist.");
             return;
         }
         await Json.WriteAsync(context, StatusCodes.Status200OK, json =>
@@ -153,7 +155,7 @@ internal sealed class KeyPaths
                 await Json.RefuseAsync(
                     context,
                     StatusCodes.Status400BadRequest,
-                    $"expiresMs = {text}: expected 1 to 3153600000000 ms, or 'keep'."
+                    $"Invalid expiresMs value '{text}'. Specify 1 to 3153600000000 milliseconds, or 'keep'."
                 );
                 return;
             }
@@ -192,7 +194,8 @@ internal sealed class KeyPaths
         }
     }
 
-    // The version that must be there; null where the request names none. False: it was answered.
+    // Parses the expected version from the If-Match header. The version is null if the header is absent. If the header is
+    // invalid, this method sends an error response and returns false.
     private static async Task<(bool, EntryVersion?)> ExpectedAsync(HttpContext context)
     {
         var text = context.Request.Headers.IfMatch.ToString();
@@ -200,7 +203,7 @@ internal sealed class KeyPaths
             return (true, null);
         if (EntryVersion.TryParse(text.Trim('"'), out var version))
             return (true, version);
-        await Json.RefuseAsync(context, StatusCodes.Status400BadRequest, $"If-Match: {text} is not a version.");
+        await Json.RefuseAsync(context, StatusCodes.Status400BadRequest, $"The If-Match header '{text}' is not a valid version.");
         return (false, null);
     }
 
@@ -210,7 +213,7 @@ internal sealed class KeyPaths
         : Json.RefuseAsync(
             context,
             StatusCodes.Status412PreconditionFailed,
-            "Somebody has changed the key since. Load it again."
+            "The key was modified and no longer has the expected version. Read the key again and retry."
         );
 
     private static Task WrittenAsync(HttpContext context, EntryVersion version) =>
@@ -226,23 +229,25 @@ internal sealed class KeyPaths
             ),
             Refused<T> no => Json.RefuseAsync(context, StatusCodes.Status503ServiceUnavailable, no.Message),
             Unknown<T> unknown => Json.RefuseAsync(context, StatusCodes.Status504GatewayTimeout, unknown.Message, "unknown"),
-            _ => throw new InvalidOperationException("It was done."),
+            _ => throw new InvalidOperationException("A successful result cannot be reported as an error."),
         };
 
-    /// <summary>Returns the path as the client sent it, or null if it does not name a key.</summary>
+    /// <summary>Returns the undecoded request path, or null if the path does not refer to a key.</summary>
     public static string? RawPathOf(HttpContext context) =>
         context.Features.Get<IHttpRequestFeature>()!.RawTarget.Split('?')[0] is var path
         && path.StartsWith(Root, StringComparison.Ordinal)
             ? path
             : null;
 
-    // From the bytes that were sent: what routing makes of a path loses some.
+    // Decodes the key from the raw request path, because the path that routing provides has been normalized and may have lost
+    // bytes.
     private static byte[]? KeyOf(HttpContext context)
     {
         if (RawPathOf(context) is not { } path)
             return null;
         var text = path[Root.Length..];
-        var encoded = Encoding.ASCII.GetBytes(text.Replace("+", "%2B", StringComparison.Ordinal)); // which would be a space
+        // Escape '+' first, because URL decoding would turn it into a space.
+        var encoded = Encoding.ASCII.GetBytes(text.Replace("+", "%2B", StringComparison.Ordinal));
         return WebUtility.UrlDecodeToBytes(encoded, 0, encoded.Length)!;
     }
 }

@@ -9,7 +9,10 @@ using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>Changes of the members, as firecloud member makes them (docs/operations.md).</summary>
+/// <summary>
+/// Maps the HTTP endpoint for membership changes, which is equivalent to the <c>firecloud member</c> command. See
+/// docs/operations.md.
+/// </summary>
 internal static class MemberPaths
 {
     public const string Path = "/api/v1/members";
@@ -27,7 +30,7 @@ internal static class MemberPaths
             await Json.RefuseAsync(
                 context,
                 StatusCodes.Status400BadRequest,
-                "Say order (replace, address, add, remove, move-master or abort), old and new as host:port, and votes from 0 to 100."
+                "Invalid request body. Send a JSON object with 'order' (replace, address, add, remove, move-master or abort) and, as needed, 'old' and 'new' (host:port) and 'votes' (0 to 100)."
             );
             return;
         }
@@ -40,13 +43,16 @@ internal static class MemberPaths
             await Json.RefuseAsync(
                 context,
                 StatusCodes.Status504GatewayTimeout,
-                "No answer came in time; the page tells who the members are.",
+                "The request timed out, and the change may still be applied. Check the current members on the status page.",
                 "unknown"
             );
         }
     }
 
-    /// <summary>Maps a reply to a status code: 200 dry run, 202 accepted, 409 refused, 504 unknown.</summary>
+    /// <summary>
+    /// Writes the HTTP response for an admin reply: 200 for a dry run, 202 if the change was accepted, 409 if it was refused, or
+    /// 504 if the outcome is unknown.
+    /// </summary>
     internal static Task WriteReplyAsync(HttpContext context, AdminReply reply)
     {
         if (reply.IsUnknown)

@@ -3,7 +3,7 @@ using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>The operators' page: files within this assembly.</summary>
+/// <summary>Serves the static files of the web UI, which are embedded in this assembly.</summary>
 internal static class PageFiles
 {
     private static readonly (string Path, string File, string Type)[] All =
@@ -20,7 +20,8 @@ internal static class PageFiles
             (RequestDelegate)(
                 context =>
                 {
-                    context.Response.StatusCode = StatusCodes.Status204NoContent; // browsers ask by themselves
+                    // Browsers request the icon automatically, so return an empty response instead of 404.
+                    context.Response.StatusCode = StatusCodes.Status204NoContent;
                     return Task.CompletedTask;
                 }
             )

@@ -3,7 +3,9 @@ using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>How the cluster is: once, or again and again.</summary>
+/// <summary>
+/// Maps the endpoints that return the cluster status, either as a single snapshot or as a stream of server-sent events.
+/// </summary>
 internal static class StatusPaths
 {
     private static readonly TimeSpan Interval = TimeSpan.FromSeconds(1);
@@ -23,7 +25,8 @@ internal static class StatusPaths
         web.MapGet("/api/v1/events", (RequestDelegate)(context => TellAsync(context, watch)));
     }
 
-    // Server-sent events: https://html.spec.whatwg.org/multipage/server-sent-events.html
+    // Streams the cluster status once per second as server-sent events. See
+    // https://html.spec.whatwg.org/multipage/server-sent-events.html.
     private static async Task TellAsync(HttpContext context, ClusterWatch watch)
     {
         context.Response.ContentType = "text/event-stream";
@@ -40,7 +43,7 @@ internal static class StatusPaths
         }
         catch (OperationCanceledException)
         {
-            // The browser went, or the node ends.
+            // The client disconnected, or the node is shutting down.
         }
     }
 }

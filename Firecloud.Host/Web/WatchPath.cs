@@ -11,12 +11,13 @@ using Microsoft.AspNetCore.Http;
 namespace Firecloud.Host.Web;
 
 /// <summary>
-/// Changes of keys as server-sent events. Their ids are tokens, so a browser that connects again goes on where it was.
+/// Streams key changes as server-sent events. Each event ID is a resume token, so a client that reconnects continues after the
+/// last event that it received.
 /// </summary>
 internal sealed class WatchPath
 {
     private const int MostAtOnce = 64;
-    private const int MostPrefixes = 128; // with those that were left a moment ago
+    private const int MostPrefixes = 128; // This limit also counts prefixes whose watches were closed recently.
     private const int KeepAliveMs = 15_000;
 
     private readonly FirecloudClient _client;
@@ -53,7 +54,7 @@ internal sealed class WatchPath
         var (who, prefix) = (new Requester(user.Name, null, IsTrusted: false), query["prefix"].ToString());
         if (!user.MayNameAnyWith(Encoding.UTF8.GetBytes(prefix)))
         {
-            await Json.RefuseAsync(context, StatusCodes.Status403Forbidden, "This user may not access any key with this prefix.");
+            await Json.RefuseAsync(context, StatusCodes.Status403Forbidden, "This user does not have permission to access keys with this prefix.");
             return;
         }
         if (Open(who, prefix) is { } why)
@@ -86,7 +87,7 @@ internal sealed class WatchPath
         }
         catch (OperationCanceledException)
         {
-            // Who watched went, or the node ends.
+            // The client disconnected, or the node is shutting down.
         }
         finally
         {
@@ -101,13 +102,13 @@ internal sealed class WatchPath
         }
     }
 
-    // Null, or why it can't be.
+    // Reserves quota for a new watch. Returns null on success, or an error message if a limit has been reached.
     private string? Open(Requester who, string prefix)
     {
         lock (_lock)
         {
             if (_open.RoomOf(who) == 0)
-                return $"This user has its share of the {MostAtOnce} watches here, which is half at most. Ask another node.";
+                return $"Too many watches. This node allows {MostAtOnce} concurrent HTTP watches, and one user may use at most half of them. Close a watch or use another node.";
             var why = _prefixes.Take(who, [prefix], _client.Time.MonotonicMs());
             if (why is null)
                 _open.Take(who);

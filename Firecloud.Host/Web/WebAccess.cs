@@ -1,9 +1,11 @@
-// WebAccess.cs - who may ask what over HTTP.
+// Authentication and authorization for the HTTP server. Users log in with HTTP Basic authentication, and AccessPolicy determines
+// the permissions of users and anonymous clients.
 //
-// PASSWORDS  Users log in with HTTP Basic. AccessPolicy decides what users and anonymous clients may do.
-// BROWSERS   a page of any other site can make its visitor's browser send requests here. It can't read answers, so what changes
-//            something needs a header that browsers send to their own site only. And it can give its own name our address (DNS
-//            rebinding): without passwords only names are served that nobody else can have.
+// To prevent cross-site request forgery, every request that changes state must carry a custom header, which browsers allow only
+// on same-origin requests.
+//
+// To prevent DNS rebinding, anonymous requests are served only if the Host header is an IP address, localhost or a name of this
+// node.
 using System.Net;
 using System.Net.Http.Headers;
 using System.Text;
@@ -13,25 +15,29 @@ using Microsoft.AspNetCore.Http;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>Lets requests in.</summary>
-/// <param name="settings">The node's.</param>
-/// <param name="users">Who may log in.</param>
-/// <param name="audit">Notes who changed something.</param>
-/// <param name="asksForCertificates">Only clients with a certificate are served.</param>
+/// <summary>The middleware that authenticates, authorizes and audits HTTP requests.</summary>
+/// <param name="settings">The settings of the node.</param>
+/// <param name="users">The users that may log in.</param>
+/// <param name="audit">The audit log for failed logins and for requests that change state.</param>
+/// <param name="asksForCertificates">True if clients must present a TLS certificate.</param>
 internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudit audit, bool asksForCertificates)
 {
-    /// <summary>Every request that changes something has it.</summary>
+    /// <summary>
+    /// The name of the header that every state-changing request must carry, as protection against cross-site request forgery.
+    /// </summary>
     public const string ChangeHeader = "X-Firecloud";
 
     private const string LoginRequired = "Authentication required. " + AccessPolicy.Remedy;
 
-    // A proxy on this machine makes strangers look like neighbours.
+    // These headers indicate a proxied request. A proxy on this machine would otherwise make remote clients appear to be local.
     private static readonly string[] OfProxies = ["Forwarded", "Via", "X-Forwarded-For", "X-Forwarded-Host", "X-Real-IP"];
 
-    /// <summary>Who sent a request that was let in.</summary>
+    /// <summary>Returns the principal that this middleware assigned to a request.</summary>
     public static Principal UserOf(HttpContext context) => (Principal)context.Items[typeof(Principal)]!;
 
-    /// <summary>Answers what may not be, and passes on what may.</summary>
+    /// <summary>
+    /// Passes an authorized request to the next middleware, and rejects any other request with an error response.
+    /// </summary>
     public async Task CheckAsync(HttpContext context, RequestDelegate next)
     {
         var headers = context.Response.Headers;
@@ -41,7 +47,8 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
         var request = context.Request;
         if (request.Path == HealthPaths.Live || request.Path == HealthPaths.Ready)
         {
-            await next(context); // says nothing that a port scan does not
+            // Health probes need no authentication, because they reveal no sensitive information.
+            await next(context);
             return;
         }
         if (asksForCertificates && context.Connection.ClientCertificate is null)
@@ -49,7 +56,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             await Json.RefuseAsync(
                 context,
                 StatusCodes.Status403Forbidden,
-                "Show a certificate of firecloud.resp.tls.client-ca."
+                "A client certificate is required. Present a certificate that was issued by the CA in firecloud.resp.tls.client-ca."
             );
             return;
         }
@@ -59,7 +66,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             await Json.RefuseAsync(
                 context,
                 StatusCodes.Status403Forbidden,
-                $"Send the header {ChangeHeader}: 1 with what changes something."
+                $"Requests that change state must include the header '{ChangeHeader}: 1'."
             );
             return;
         }
@@ -79,7 +86,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
                     _ => Json.RefuseAsync(
                         context,
                         StatusCodes.Status403Forbidden,
-                        $"User {user.Name} may not {(required == AccessLevel.Admin ? "administer the cluster" : "write")} (firecloud.resp.users)."
+                        $"User {user.Name} does not have permission to {(required == AccessLevel.Admin ? "administer the cluster" : "write")}. See firecloud.resp.users."
                     ),
                 }
             );
@@ -163,7 +170,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             ? users.Find(name)?.WithoutAdmin()
             : null;
 
-    // Returns the reason why anonymous access does not apply to this request, or null.
+    // Returns the reason why this request is not eligible for anonymous access, or null if it is eligible.
     private string? CheckAnonymousOrigin(HttpContext context)
     {
         var connection = context.Connection;
@@ -171,8 +178,8 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             connection.RemoteIpAddress is not { } from || IPAddress.IsLoopback(from) || from.Equals(connection.LocalIpAddress);
         if (settings.Resp.IsProtected && (!isHere || OfProxies.Any(context.Request.Headers.ContainsKey)))
         {
-            return "Firecloud is in protected mode: no users and no client certificates are set up, so only this machine is served. "
-                + "Set firecloud.resp.users.";
+            return "Firecloud is running in protected mode and accepts only local clients, because no users or client certificates are configured. "
+                + "To allow remote clients, set firecloud.resp.users.";
         }
         var host = context.Request.Host.Host;
         return
@@ -181,7 +188,7 @@ internal sealed class WebAccess(NodeSettings settings, RespUsers users, RespAudi
             || host.Equals(Environment.MachineName, StringComparison.OrdinalIgnoreCase)
             || IPAddress.TryParse(host.Trim('[', ']'), out _)
             ? null
-            : $"'{host}' is no name of this node's. Use its address, or set firecloud.resp.users.";
+            : $"The host name '{host}' is not allowed for anonymous access. Use the IP address of the node, or configure firecloud.resp.users and log in.";
     }
 
     private static bool TryDecode(string text, out string name, out byte[] password)

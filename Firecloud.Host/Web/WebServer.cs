@@ -1,5 +1,5 @@
-// WebServer.cs - the node's door for browsers, Prometheus and whoever restarts containers: the page, metrics, health, status,
-// keys and members over HTTP. Users and certificates are those of the Redis protocol.
+// The HTTP server provides the web UI, metrics, health probes, and the status, key and membership APIs. It shares its users and
+// TLS certificates with the Redis listener.
 using System.Collections;
 using System.Collections.Concurrent;
 using System.Diagnostics.Metrics;
@@ -29,10 +29,13 @@ using OpenTelemetry.Trace;
 
 namespace Firecloud.Host.Web;
 
-/// <summary>Serves HTTP at one node.</summary>
+/// <summary>The HTTP server of a node.</summary>
 internal sealed class WebServer : IAsyncDisposable
 {
-    /// <summary>At a time: for people and Prometheus, not for applications.</summary>
+    /// <summary>
+    /// The maximum number of concurrent connections. The limit is low, because the server is intended for operators and
+    /// monitoring rather than for applications.
+    /// </summary>
     public const int MostConnections = 256;
 
     private const int MostOfAddress = MostConnections / 4;
@@ -48,7 +51,8 @@ internal sealed class WebServer : IAsyncDisposable
 
     private WebServer(ActorSystem system, FirecloudNode node, RespUsers users, IPEndPoint address, RespTls? tls)
     {
-        var client = FirecloudClient.For(system); // ends with the system
+        // The client does not need to be disposed, because it stops with the actor system.
+        var client = FirecloudClient.For(system);
         (_watch, _metrics) = (new ClusterWatch(node, client), new NodeMetrics(node, system.Time()));
         _revocations = new RevocationMonitor(tls);
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
@@ -72,7 +76,8 @@ internal sealed class WebServer : IAsyncDisposable
                     if (tls is null)
                         return;
                     var https = tls.Options(_ => { });
-                    // WebAccess asks for them: whoever looks after a node's health has none.
+                    // Make the certificate optional in the TLS handshake, because health probes have none. WebAccess requires a
+                    // certificate for all other requests.
                     if (tls.AsksForCertificates)
                         https.ClientCertificateMode = ClientCertificateMode.AllowCertificate;
                     listen.UseHttps(https);
@@ -98,14 +103,18 @@ internal sealed class WebServer : IAsyncDisposable
         );
     }
 
-    /// <summary>Where it listens.</summary>
+    /// <summary>Gets the endpoint on which the server listens.</summary>
     public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
 
-    /// <summary>Starts to listen where the node's settings say.</summary>
-    /// <exception cref="RespStartException">The address or the certificates can't be used; the message says why.</exception>
-    /// <param name="system">The node's.</param>
-    /// <param name="node">Its settings name an address.</param>
-    /// <param name="users">Those of the settings, shared with the node's other doors; null: its own.</param>
+    /// <summary>Starts the server on the address in firecloud.http.listen.</summary>
+    /// <exception cref="RespStartException">
+    /// The server cannot listen on the address, or the TLS certificates cannot be loaded.
+    /// </exception>
+    /// <param name="system">The actor system of the node.</param>
+    /// <param name="node">The node to serve. Its settings must specify an HTTP listen address.</param>
+    /// <param name="users">
+    /// The user registry that is shared with the other listeners, or null to create one from the settings.
+    /// </param>
     public static async Task<WebServer> StartAsync(ActorSystem system, FirecloudNode node, RespUsers? users = null)
     {
         var listen = node.Settings.Http!;
@@ -123,7 +132,7 @@ internal sealed class WebServer : IAsyncDisposable
         catch (Exception e) when (e is IOException or SocketException)
         {
             await server.DisposeAsync();
-            throw new RespStartException($"TCP {listen} can't be used (firecloud.http.listen): {e.Message}", e);
+            throw new RespStartException($"Cannot listen on TCP address {listen} (firecloud.http.listen): {e.Message}", e);
         }
     }
 
@@ -133,7 +142,7 @@ internal sealed class WebServer : IAsyncDisposable
         await next(context);
     }
 
-    // One address can't take all places.
+    // Limits the connections per IP address, so that a single client cannot occupy all connection slots.
     private async Task EnterAsync(ConnectionContext context, ConnectionDelegate next)
     {
         var from = (context.RemoteEndPoint as IPEndPoint)?.Address ?? IPAddress.None;
@@ -151,7 +160,7 @@ internal sealed class WebServer : IAsyncDisposable
         }
     }
 
-    // Whoever wants it pushed too sets OpenTelemetry's own variables of the environment.
+    // Configures the Prometheus exporter. If OTEL_EXPORTER_OTLP_ENDPOINT is set, metrics and traces are also pushed over OTLP.
     private static void AddTelemetry(WebApplicationBuilder builder)
     {
         var variables = Environment
@@ -171,14 +180,14 @@ internal sealed class WebServer : IAsyncDisposable
             });
         if (isPushed)
         {
-            // One that comes with a request over HTTP, too.
+            // Include the ASP.NET Core source, so that a trace context in an incoming HTTP request is continued.
             telemetry.WithTracing(traces =>
                 traces.AddSource("Microsoft.AspNetCore", ClientTelemetry.Name, NodeTelemetry.Name).AddOtlpExporter()
             );
         }
     }
 
-    // At Prometheus that ending belongs to histograms.
+    // Removes the ".count" suffix from metric names, because Prometheus reserves that suffix for histograms and summaries.
     private static MetricStreamConfiguration? WithoutCount(Instrument instrument) =>
         instrument.Name.EndsWith(".count", StringComparison.Ordinal)
             ? new MetricStreamConfiguration { Name = instrument.Name[..^".count".Length] }

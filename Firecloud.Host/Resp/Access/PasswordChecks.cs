@@ -1,14 +1,17 @@
-// PasswordChecks.cs - checks passwords, which is slow on purpose, for people who may be anybody: one check at a time, a bounded
-// number waits, addresses take turns, and what nobody waits for any more is not checked.
+// Password verification is deliberately slow, and unauthenticated clients can request it. To bound the cost, only one check runs
+// at a time, the queue has a fixed capacity, client addresses are served round-robin, and a check is removed from the queue when
+// no client waits for it.
 using System.Net;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>An address from which people log in.</summary>
-/// <param name="address">As <see cref="RespPlaces.GroupOf"/> says it.</param>
+/// <summary>Tracks the login attempts from one client address, for throttling and fair scheduling.</summary>
+/// <param name="address">The client address, as normalized by <see cref="RespPlaces.GroupOf"/>.</param>
 internal sealed class LoginSource(IPAddress address)
 {
-    /// <summary>Wrong passwords that cost no time: people mistype.</summary>
+    /// <summary>
+    /// The number of failed logins that are allowed before throttling starts, so that typing errors cause no delay.
+    /// </summary>
     public const int FreeFailures = 8;
 
     private const int FirstPauseMs = 200;
@@ -21,16 +24,24 @@ internal sealed class LoginSource(IPAddress address)
 
     public IPAddress Address => address;
 
-    /// <summary>Somebody has logged in from there.</summary>
+    /// <summary>True if a client has logged in successfully from this address.</summary>
     public bool HasLoggedIn { get; set; }
 
-    /// <summary>When it was last heard of, in the order of all.</summary>
+    /// <summary>
+    /// The position of this address in the round-robin order of password checks. The lowest value is served first.
+    /// </summary>
     public long Turn { get; set; }
 
-    /// <summary>Milliseconds for which no password from there is checked; 0 or less: none.</summary>
+    /// <summary>
+    /// Returns the remaining time, in milliseconds, during which passwords from this address are not checked. Zero or less means
+    /// that the address is not throttled.
+    /// </summary>
     public long HeldFor(long nowMs) => _heldUntilMs - nowMs;
 
-    /// <summary>A password was wrong: after some the pauses double.</summary>
+    /// <summary>
+    /// Records a failed login. After <see cref="FreeFailures"/> failures, each further failure doubles the delay, up to 5
+    /// seconds.
+    /// </summary>
     public void Fail(long nowMs)
     {
         if (nowMs - _failedMs > ForgottenAfterMs)
@@ -42,13 +53,13 @@ internal sealed class LoginSource(IPAddress address)
     }
 }
 
-/// <summary>The queue of checks. From any thread.</summary>
+/// <summary>A bounded queue that runs slow password checks one at a time. This class is thread-safe.</summary>
 internal sealed class PasswordChecks
 {
-    /// <summary>Checks that wait.</summary>
+    /// <summary>The maximum number of queued password checks.</summary>
     public const int MaxWaiting = 64;
 
-    /// <summary>Those among them that one address may have.</summary>
+    /// <summary>The maximum number of queued password checks from a single client address.</summary>
     public const int MaxOfOne = 16;
 
     private readonly Lock _lock = new();
@@ -57,7 +68,7 @@ internal sealed class PasswordChecks
     private bool _isWorking;
     private long _turn = 2;
 
-    /// <summary>A check is under way.</summary>
+    /// <summary>True if a password check is running.</summary>
     public bool IsBusy
     {
         get
@@ -67,13 +78,17 @@ internal sealed class PasswordChecks
         }
     }
 
-    /// <summary>Checks a password, or joins the check of the same one.</summary>
-    /// <param name="password">Stands for name and password.</param>
-    /// <param name="source">Who asks.</param>
-    /// <param name="matches">The slow check.</param>
-    /// <param name="gone">Cancelled when nobody waits for the answer any more; a check that has begun is answered all the
-    /// same.</param>
-    /// <returns>Null when too many wait; so is its result when it had to make room for another address.</returns>
+    /// <summary>Queues a password check, or joins a pending check of the same credentials.</summary>
+    /// <param name="password">A digest that identifies the combination of user name and password.</param>
+    /// <param name="source">The address that the login attempt comes from.</param>
+    /// <param name="matches">The slow function that verifies the password.</param>
+    /// <param name="gone">
+    /// A token that is canceled when the client stops waiting. A check that has already started still returns its result.
+    /// </param>
+    /// <returns>
+    /// A task with the result of the check, or null if the queue is full. The task's result is null if the check was evicted in
+    /// favor of a check from another address.
+    /// </returns>
     public Task<bool?>? TryAsync(string password, LoginSource source, Func<bool> matches, CancellationToken gone)
     {
         lock (_lock)
@@ -109,8 +124,8 @@ internal sealed class PasswordChecks
         }
     }
 
-    // Several addresses can fill the queue: the last check of the one that has most goes, where that is more than the newcomer
-    // has then.
+    // Frees a slot in a full queue by evicting the newest check of the address with the most queued checks. Nothing is evicted
+    // unless that address has more checks than the requesting address would have afterwards.
     private bool TryMakeRoom(int own)
     {
         var most = _waiting.GroupBy(c => c.Source).MaxBy(g => g.Count())!;
@@ -122,7 +137,7 @@ internal sealed class PasswordChecks
         return true;
     }
 
-    // False: it has begun.
+    // Removes one waiter from a queued check. Returns false if the check is no longer queued, for example because it has started.
     private bool TryLeave(Check check)
     {
         lock (_lock)
@@ -150,8 +165,8 @@ internal sealed class PasswordChecks
         }
     }
 
-    // The address that has waited longest since its last check is next. A new one stands behind all others, but before the one
-    // that is served now: or who has ever new addresses would always be first.
+    // Dequeues a check from the address that was served least recently. A new address is ordered after all waiting addresses but
+    // before the one that is being served, because otherwise an attacker that keeps changing its address would always be first.
     private Check? Next()
     {
         lock (_lock)

@@ -16,9 +16,11 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
 
     private readonly SeldomWarning _logins = new(log, 311, time);
 
-    /// <summary>A command that was answered, or whose connection ended before.</summary>
-    /// <param name="call">The command.</param>
-    /// <param name="error">The first error of its answer; null: none.</param>
+    /// <summary>
+    /// Writes an audit entry for a command that has completed, or whose connection closed before the response was sent.
+    /// </summary>
+    /// <param name="call">The command to audit.</param>
+    /// <param name="error">The first error in the command's response, or null if the command succeeded.</param>
     public void Note(CommandCall call, string? error)
     {
         // If EXEC ended without individual results for its queued commands, audit each of them with the outcome of EXEC. If EXEC
@@ -39,7 +41,7 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
         var shown = string.Concat(named.Take(MaxKeys).Select(k => " " + Word(k)));
         var more = named.Count > MaxKeys ? $" and {named.Count - MaxKeys} more" : "";
         log.Info(
-            "F301 Audit: {0} at {1} {2} {3}{4}{5}",
+            "F301 Audit: {User} at {ClientAddress} {Outcome} {Command}{Arguments}{OmittedArguments}",
             call.Session.User?.Name ?? "(nobody)",
             call.Session.From,
             Did(error),
@@ -49,12 +51,12 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
         );
     }
 
-    /// <summary>A request of HTTP that was to change something.</summary>
-    /// <param name="user">Who sent it.</param>
-    /// <param name="from">From where.</param>
-    /// <param name="what">Method and path.</param>
-    /// <param name="isAdmin">It is administration, and no write of a key.</param>
-    /// <param name="status">HTTP's code of the answer.</param>
+    /// <summary>Writes an audit entry for an HTTP request that modifies a key or the cluster.</summary>
+    /// <param name="user">The user who sent the request.</param>
+    /// <param name="from">The address of the client.</param>
+    /// <param name="what">The HTTP method and path of the request.</param>
+    /// <param name="isAdmin">True for an admin command, false for a write to a key.</param>
+    /// <param name="status">The HTTP status code of the response.</param>
     public void Note(Principal user, object? from, string what, bool isAdmin, int status)
     {
         if (kind == AuditKind.Off || (!isAdmin && kind != AuditKind.Writes))
@@ -63,10 +65,10 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
             status < 400 ? "ran"
             : status == 504 ? "may have run"
             : "was refused";
-        log.Info("F302 Audit: {0} at {1} {2} {3}", user.Name, from, did, RespErrors.Printable(what, MaxName));
+        log.Info("F302 Audit: {User} at {ClientAddress} {Outcome} {Request}", user.Name, from, did, RespErrors.Printable(what, MaxName));
     }
 
-    /// <summary>Somebody said a password.</summary>
+    /// <summary>Writes an audit entry for a login attempt.</summary>
     public void NoteLogin(object? from, string name, Login login)
     {
         if (kind == AuditKind.Off)
@@ -74,9 +76,9 @@ internal sealed class RespAudit(AuditKind kind, ILoggingAdapter log, TimeProvide
         var text =
             $"Audit: {from} {(login.User is not null ? "logged in" : "failed to log in")} as user {Word(Encoding.UTF8.GetBytes(name))}";
         if (login.IsChecked)
-            log.Info("F303 {0}", text);
+            log.Info("F303 {LoginAttempt}", text);
         else
-            _logins.Say(text + ", unchecked: a password that was wrong before, or too many"); // as often as somebody likes
+            _logins.Say(text + " (rejected without verification: the password has failed before, or there are too many attempts)"); // Rate-limited, because clients can trigger this at any rate.
     }
 
     // Formats a key or name for the audit log. Spaces are escaped as well as control characters, so that one key cannot be

@@ -8,10 +8,11 @@ using Microsoft.AspNetCore.Server.Kestrel.Https;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>The server's certificate, and whose clients it takes.</summary>
+/// <summary>Holds the server's TLS certificate and validates client certificates.</summary>
 internal sealed class RespTls
 {
-    private const string ForClients = "1.3.6.1.5.5.7.3.2"; // RFC 5280, 4.2.1.12: id-kp-clientAuth
+    // The OID id-kp-clientAuth, defined in RFC 5280, section 4.2.1.12.
+    private const string ForClients = "1.3.6.1.5.5.7.3.2";
     private const string CommonName = "2.5.4.3";
 
     private readonly X509Certificate2 _certificate;
@@ -25,14 +26,14 @@ internal sealed class RespTls
     private RespTls(X509Certificate2 certificate, X509Certificate2Collection? clientCa, RevocationLists? revoked) =>
         (_certificate, _clientCa, _revoked) = (certificate, clientCa, revoked);
 
-    /// <summary>Clients need a certificate.</summary>
+    /// <summary>True if clients must present a certificate.</summary>
     public bool AsksForCertificates => _clientCa is not null;
 
     /// <summary>True if revocation lists are configured.</summary>
     public bool ChecksRevocation => _revoked is not null;
 
-    /// <summary>Reads the files of the settings; null where none are named.</summary>
-    /// <exception cref="RespStartException">A file can't be used.</exception>
+    /// <summary>Loads the certificate files that the settings specify. Returns null if TLS is not configured.</summary>
+    /// <exception cref="RespStartException">A configured file is missing, unreadable or invalid.</exception>
     public static RespTls? Load(RespSettings settings)
     {
         if (settings.Certificate.Length == 0)
@@ -50,7 +51,7 @@ internal sealed class RespTls
         {
             var all = new X509Certificate2Collection();
             all.ImportFromPemFile(settings.ClientCa);
-            return all.Count > 0 ? all : throw new CryptographicException("There is no certificate in it.");
+            return all.Count > 0 ? all : throw new CryptographicException("The file contains no certificate.");
         });
         var revoked = settings.ClientCrl.Length > 0 ? new RevocationLists(settings.ClientCrl) : null;
         if (revoked is not null)
@@ -59,7 +60,7 @@ internal sealed class RespTls
     }
 
     /// <summary>
-    /// The name that a client's certificate is for: its subject's common name, null where it has none or several.
+    /// Returns the common name of the certificate's subject, or null if the subject does not have exactly one common name.
     /// </summary>
     public static string? NameOf(X509Certificate2 certificate)
     {
@@ -70,8 +71,8 @@ internal sealed class RespTls
         return names.Count == 1 ? names[0].GetSingleElementValue() : null;
     }
 
-    /// <summary>For Kestrel.</summary>
-    /// <param name="refused">Told why a client's certificate is not taken.</param>
+    /// <summary>Creates the TLS options for a Kestrel listener.</summary>
+    /// <param name="refused">A callback that receives an error message when a client certificate is rejected.</param>
     public HttpsConnectionAdapterOptions Options(Action<string> refused) =>
         new()
         {
@@ -82,10 +83,10 @@ internal sealed class RespTls
             ClientCertificateValidation = (certificate, chain, errors) =>
             {
                 var why = errors.HasFlag(SslPolicyErrors.RemoteCertificateNotAvailable)
-                    ? "there is none"
+                    ? "the client did not present a certificate"
                     : Validate(certificate, chain);
                 if (why is not null)
-                    refused($"The certificate of a client of the Redis protocol, {certificate.Subject}, is refused: {why}");
+                    refused($"Rejected the certificate {certificate.Subject} of a Redis protocol client: {why}");
                 return why is null;
             },
         };
@@ -111,8 +112,10 @@ internal sealed class RespTls
         using var chain = new X509Chain();
         chain.ChainPolicy.TrustMode = X509ChainTrustMode.CustomRootTrust;
         chain.ChainPolicy.CustomTrustStore.AddRange(_clientCa!);
-        chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck; // it would ask the network; RevocationLists does it
-        chain.ChainPolicy.ApplicationPolicy.Add(new Oid(ForClients)); // a server's certificate is none of a client
+        // The built-in check would use the network. RevocationLists checks a local file instead.
+        chain.ChainPolicy.RevocationMode = X509RevocationMode.NoCheck;
+        // Require client authentication usage, so that a server certificate is rejected.
+        chain.ChainPolicy.ApplicationPolicy.Add(new Oid(ForClients));
         chain.ChainPolicy.ExtraStore.AddRange(sent?.ChainPolicy.ExtraStore ?? [.. _intermediates.Values]);
         try
         {
@@ -130,7 +133,7 @@ internal sealed class RespTls
         {
             // Treat any exception as a rejection of the certificate. RevocationMonitor calls this method from a timer, where an
             // unhandled exception would end the process.
-            return $"the revocation lists can't be read (firecloud.resp.tls.client-crl): {e.Message}";
+            return $"the revocation lists cannot be read (firecloud.resp.tls.client-crl): {e.Message}";
         }
     }
 
@@ -145,7 +148,7 @@ internal sealed class RespTls
         }
         catch (Exception e) when (IsUnusableFile(e))
         {
-            throw new RespStartException($"firecloud.resp.tls.{key} = {file} can't be used: {e.Message} Name a PEM file.", e);
+            throw new RespStartException($"Cannot load firecloud.resp.tls.{key} = {file}: {e.Message} Specify a valid PEM file.", e);
         }
     }
 }

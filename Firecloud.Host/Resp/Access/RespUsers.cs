@@ -1,10 +1,9 @@
-// RespUsers.cs - who may log in. A password is checked by PBKDF2, which is slow on purpose; what was right or wrong before is
-// remembered as a fast hash with a key of this process, so that reconnecting clients cost nothing, and those that repeat a wrong
-// password neither.
+// Passwords are verified with PBKDF2, which is deliberately slow. Both valid and invalid credentials are cached as an HMAC under
+// a per-process key, so that reconnecting clients and clients that repeat a wrong password cause no further PBKDF2 work.
 //
-// PAUSES   where too many passwords from one address were wrong, none from there is checked for a while. An address from which
-//          somebody has logged in keeps getting answers about what is remembered: a neighbour who guesses must not keep out those
-//          who know.
+// After too many failed logins, an address is throttled and its passwords are not verified for a while. If a client has logged in
+// from that address before, cached credentials still work, so that an attacker behind the same address cannot lock out legitimate
+// clients.
 using System.Net;
 using System.Security.Cryptography;
 using System.Text;
@@ -13,13 +12,16 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>What became of a login.</summary>
-/// <param name="User">Who it is; null: nobody.</param>
-/// <param name="Error">For the client, where it is nobody.</param>
-/// <param name="IsChecked">The password was looked at, not only found again or refused.</param>
+/// <summary>The result of a login attempt.</summary>
+/// <param name="User">The authenticated user, or null if the login failed.</param>
+/// <param name="Error">The error to return to the client, or null if the login succeeded.</param>
+/// <param name="IsChecked">
+/// True if the login succeeded or a new password was verified. False if the attempt was rejected without verification, for
+/// example from the cache or by throttling.
+/// </param>
 internal readonly record struct Login(Principal? User, string? Error, bool IsChecked);
 
-/// <summary>The users of the settings. From any thread.</summary>
+/// <summary>Authenticates the users that are configured in the settings. This class is thread-safe.</summary>
 internal sealed class RespUsers
 {
     private const int MaxWrong = 1024;
@@ -46,22 +48,25 @@ internal sealed class RespUsers
     /// <summary>True if at least one user is configured.</summary>
     public bool Any => _users.Count > 0;
 
-    /// <summary>True for a user of the settings; without any, for who is everybody then.</summary>
+    /// <summary>
+    /// Returns true if a user with this name exists. If no users are configured, only the user "default" exists.
+    /// </summary>
     public bool Has(string name) => Any ? _users.ContainsKey(name) : name == "default";
 
-    /// <summary>A user by name, or null.</summary>
+    /// <summary>Returns the user with the given name, or null if there is no such user.</summary>
     public Principal? Find(string name) => _users.TryGetValue(name, out var found) ? found.User : null;
 
-    /// <summary>Finds out whose password this is.</summary>
-    /// <param name="name">As in AUTH.</param>
-    /// <param name="password">Any bytes.</param>
-    /// <param name="from">The client's address.</param>
-    /// <param name="gone">Cancelled when the client waits no more.</param>
+    /// <summary>Authenticates a client by user name and password.</summary>
+    /// <param name="name">The user name, as sent in the AUTH command.</param>
+    /// <param name="password">The password, which may contain arbitrary bytes.</param>
+    /// <param name="from">The IP address of the client, or null if it is unknown.</param>
+    /// <param name="gone">A token that is canceled when the client stops waiting for the result.</param>
     public async Task<Login> LogInAsync(string name, byte[] password, IPAddress? from, CancellationToken gone)
     {
         if (password.Length > MaxPassword || name.Length > MaxPassword || _users.Count == 0)
             return Wrong(isChecked: false);
-        // An unknown name takes as long as a known one.
+        // An unknown user name is checked against another user's hash, so that the response time does not reveal which users
+        // exist.
         var (hash, user) = _users.TryGetValue(name, out var found)
             ? (found.Hash, found.User)
             : (_users.Values.First().Hash, null);
@@ -98,7 +103,7 @@ internal sealed class RespUsers
             }
             if (_wrong.Count == MaxWrong)
                 _wrong.Clear();
-            // Several may have waited for this check: it is one guess.
+            // Several clients may have waited for the same check, which counts as a single failed attempt.
             var isNew = _wrong.Add(both);
             if (isNew)
                 source.Fail(_time.MonotonicMs());

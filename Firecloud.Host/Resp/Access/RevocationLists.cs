@@ -5,10 +5,10 @@ using Org.BouncyCastle.X509;
 namespace Firecloud.Host.Resp;
 
 /// <summary>
-/// The lists of certificates that their authorities have taken back: a file, read again when it changes, as lists are renewed
-/// every few days.
+/// Checks certificates against the certificate revocation lists (CRLs) in a file. The file is reloaded when it changes, because
+/// CRLs are typically reissued every few days.
 /// </summary>
-/// <param name="file">One or more lists (CRL), PEM or DER.</param>
+/// <param name="file">The path of a file that contains one or more CRLs in PEM or DER format.</param>
 internal sealed class RevocationLists(string file)
 {
     private readonly Lock _lock = new();
@@ -20,12 +20,13 @@ internal sealed class RevocationLists(string file)
     private static DateTime UtcNow => TimeProvider.System.GetUtcNow().UtcDateTime;
 
     /// <summary>
-    /// Why a client's certificate is not taken, or null. The list of its authority has to be there, and be current.
+    /// Returns the reason why a client certificate is rejected, or null if it is accepted. The file must contain an unexpired CRL
+    /// from the certificate's issuer.
     /// </summary>
-    /// <param name="chain">The certificate, and those who signed each other.</param>
-    /// <exception cref="CryptographicException">The file is none of lists.</exception>
-    /// <exception cref="IOException">The file can't be read.</exception>
-    /// <exception cref="UnauthorizedAccessException">The file can't be read.</exception>
+    /// <param name="chain">The certificate chain, starting with the client certificate.</param>
+    /// <exception cref="CryptographicException">The file contains no valid CRL.</exception>
+    /// <exception cref="IOException">The file cannot be read.</exception>
+    /// <exception cref="UnauthorizedAccessException">The process has no permission to read the file.</exception>
     public string? WhyNot(X509ChainElementCollection chain)
     {
         var lists = Read();
@@ -38,11 +39,11 @@ internal sealed class RevocationLists(string file)
                 .Where(l => l.IssuerDN.Equivalent(issuer.SubjectDN) && l.IsSignatureValid(issuer.GetPublicKey()))
                 .MaxBy(l => l.ThisUpdate);
             if (own is null && i == 0)
-                return $"{file} holds no revocation list of its authority";
+                return $"{file} contains no revocation list from the certificate's issuer";
             if (own?.NextUpdate < UtcNow)
-                return $"the revocation list of its authority has been out of date since {own.NextUpdate:u}; renew {file}";
+                return $"the issuer's revocation list expired at {own.NextUpdate:u}; update {file}";
             if (own?.IsRevoked(certificate) == true)
-                return "it was revoked";
+                return "the certificate has been revoked";
         }
         return null;
     }
@@ -57,7 +58,7 @@ internal sealed class RevocationLists(string file)
         }
     }
 
-    /// <summary>Reads the file where it has changed.</summary>
+    /// <summary>Returns the revocation lists, and parses the file again if its content has changed.</summary>
     public IReadOnlyList<X509Crl> Read()
     {
         lock (_lock)
@@ -73,10 +74,10 @@ internal sealed class RevocationLists(string file)
             }
             catch (Exception e) when (e is not (IOException or UnauthorizedAccessException))
             {
-                throw new CryptographicException($"It can't be read as a revocation list: {e.Message}");
+                throw new CryptographicException($"The file is not a valid revocation list: {e.Message}");
             }
             if (_lists.Count == 0)
-                throw new CryptographicException("There is no revocation list in it.");
+                throw new CryptographicException("The file contains no revocation list.");
             (_content, _reloads) = (content, _reloads + 1);
             return _lists;
         }

@@ -74,7 +74,7 @@ internal sealed class RevocationMonitor : IAsyncDisposable
     {
         try
         {
-            context.Abort(new ConnectionAbortedException($"Its certificate is no longer accepted: {reason}"));
+            context.Abort(new ConnectionAbortedException($"The client certificate is no longer accepted: {reason}"));
         }
         catch (ObjectDisposedException)
         {

@@ -3,7 +3,9 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Commands about the bits of a value: the first is the highest of its first byte.</summary>
+/// <summary>
+/// Implements the Redis commands that operate on the bits of a value. Bit 0 is the most significant bit of the first byte.
+/// </summary>
 internal static class BitCommands
 {
     private const string Group = "string";
@@ -16,8 +18,8 @@ internal static class BitCommands
             Group = Group,
             Since = "2.2.0",
             Keys = KeyPositions.One,
-            Summary = "Makes one bit 0 or 1, with zero bytes before it where the value is shorter; what it was.",
-            Differs = "What would be longer than the longest value (`limits.value`, 1 MiB by default) is refused.",
+            Summary = "Sets the bit at an offset to 0 or 1 and returns its previous value. A value that is too short is padded with zero bytes.",
+            Differs = "The command fails if the result would exceed the maximum value size (`limits.value`, 1 MiB by default).",
             Plan = SetBit,
         },
         new("GETBIT", 3, CommandFlags.ReadOnly | CommandFlags.Fast)
@@ -26,7 +28,7 @@ internal static class BitCommands
             Group = Group,
             Since = "2.2.0",
             Keys = KeyPositions.One,
-            Summary = "One bit; 0 behind the value's end.",
+            Summary = "Returns the bit at an offset, or 0 if the offset is beyond the end of the value.",
             Plan = GetBit,
         },
         new("BITCOUNT", -2, CommandFlags.ReadOnly)
@@ -35,7 +37,7 @@ internal static class BitCommands
             Group = Group,
             Since = "2.6.0",
             Keys = KeyPositions.One,
-            Summary = "How many bits are 1, in the whole value or from one byte or bit to another; negative from its end.",
+            Summary = "Counts the set bits in a value, or in a range of its bytes or bits. Negative offsets count from the end.",
             Plan = Count,
         },
         new("BITPOS", -3, CommandFlags.ReadOnly)
@@ -45,7 +47,7 @@ internal static class BitCommands
             Since = "2.8.7",
             Keys = KeyPositions.One,
             Summary =
-                "Where the first 0 or 1 is, -1 where there is none. Without an end, zeros follow the value: its end is where the next 0 is.",
+                "Returns the position of the first bit that has the given value, or -1 if there is none. If `end` is omitted, the value is treated as padded with zeros on the right.",
             Plan = Find,
         },
     ];
@@ -110,7 +112,7 @@ internal static class BitCommands
             return Fail(RespErrors.Syntax);
         return Ask(call, value =>
         {
-            // An absent value is zeros without an end, whatever part of it is meant
+            // A missing key is treated as an infinite sequence of zeros, regardless of the requested range.
             if (value.IsEmpty)
                 return bit == 0 ? 0 : -1;
             var (from, length) = PartCommands.Within(start, end, value.Length * unit).GetOffsetAndLength(value.Length * unit);
@@ -136,7 +138,7 @@ internal static class BitCommands
         };
     }
 
-    // Places count bytes, or bits: so many of them are a byte.
+    // Parses the optional BYTE or BIT argument into the number of offset units per byte, which is 1 or 8.
     private static bool TryUnit(CommandCall call, int index, out int unit)
     {
         unit = call.Count > index && call.Is(index, "BIT") ? 8 : 1;

@@ -4,7 +4,7 @@ using System.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>CLIENT and what follows it.</summary>
+/// <summary>Implements the Redis CLIENT command and its subcommands.</summary>
 internal static class ClientCommand
 {
     private static readonly string[] Names =
@@ -35,15 +35,15 @@ internal static class ClientCommand
             Since = "2.4.0",
             Subcommands = Names,
             AdminSubcommands = ["KILL", "LIST"],
-            Summary = "Says who the connection is, lists and ends others.",
+            Summary = "Inspects and configures the current connection, and lists or closes client connections.",
             Differs =
-                "LIST and KILL need the right `admin`, and know this node's clients only. Nothing is ever evicted. "
-                + "TRACKING needs RESP3, and tells a client of its own changes, too. CACHING, PAUSE, UNPAUSE, UNBLOCK and TRACKINGINFO are not there.",
+                "LIST and KILL require the `admin` permission and cover only the clients of this node. NO-EVICT has no effect, because Firecloud never evicts. "
+                + "TRACKING requires RESP3 and also notifies a client of its own writes. CACHING, PAUSE, UNPAUSE, UNBLOCK and TRACKINGINFO are not supported.",
             Run = call => call.Count > 2 && call.Is(1, "TRACKING") ? PushCommands.TrackAsync(call) : Task.FromResult(Run(call)),
         },
     ];
 
-    /// <summary>Why a connection can't have this name, or null.</summary>
+    /// <summary>Returns an error if the name is not a valid connection name, or null if it is valid.</summary>
     public static string? WhyNoName(ReadOnlySpan<byte> name) =>
         IsPlain(name) ? null : "ERR Client names cannot contain spaces, newlines or special characters.";
 
@@ -109,7 +109,7 @@ internal static class ClientCommand
         else if (!call.Is(2, "SKIP"))
             return Fail(RespErrors.Syntax);
         else if (session.WantsReplies)
-            session.Skip = 2; // this answer and the next
+            session.Skip = 2; // Suppress the response to this command and to the next one.
         return writer => writer.Ok();
     }
 
@@ -145,7 +145,7 @@ internal static class ClientCommand
         return writer => writer.Verbatim(text);
     }
 
-    // KILL addr, or KILL with filters that all have to hold.
+    // Handles both forms of CLIENT KILL: a single address, or a list of filters that must all match.
     private static Answer Kill(CommandCall call)
     {
         if (call.Count == 3)
@@ -210,7 +210,8 @@ internal static class ClientCommand
 
     private static bool Is(EndPoint? address, string text) => string.Create(CultureInfo.InvariantCulture, $"{address}") == text;
 
-    // All clients are "normal" here: nobody subscribes, and other nodes come in by their own door.
+    // Validates a client type. Every connection has the type "normal", because other nodes use a separate endpoint and
+    // subscribers are not classified separately.
     private static string? WhyNoType(byte[] type) =>
         Types.Any(t => CommandCall.Is(type, t)) ? null : $"ERR Unknown client type '{RespErrors.Shown(type)}'";
 

@@ -3,47 +3,54 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>One command of one client, with what running it needs.</summary>
-/// <param name="Connection">The client's.</param>
-/// <param name="Spec">The command.</param>
-/// <param name="Arguments">Its name first; their number is one that the command takes.</param>
+/// <summary>An invocation of a Redis command by a client, with the context that is needed to execute it.</summary>
+/// <param name="Connection">The connection that received the command.</param>
+/// <param name="Spec">The definition of the command.</param>
+/// <param name="Arguments">
+/// The command name followed by its arguments. The count is checked against the command's arity before the command runs.
+/// </param>
 internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, byte[][] Arguments)
 {
-    /// <summary>Where its operations go in a transaction, instead of into the batch.</summary>
+    /// <summary>
+    /// The list that collects the command's operations inside a transaction, or null if they are added to the connection's batch.
+    /// </summary>
     public List<RespRequest>? Collected { get; init; }
 
-    /// <summary>The node's server.</summary>
+    /// <summary>Gets the node's Redis protocol server.</summary>
     public RespServer Server => Connection.Server;
 
-    /// <summary>What is known of the client.</summary>
+    /// <summary>Gets the session state of the client.</summary>
     public RespSession Session => Connection.Session;
 
-    /// <summary>Number of arguments, with the name.</summary>
+    /// <summary>Gets the number of arguments, including the command name.</summary>
     public int Count => Arguments.Length;
 
-    /// <summary>For operators: needs the right, and is noted in the audit.</summary>
+    /// <summary>True if this is an admin command, which requires the admin permission and is written to the audit log.</summary>
     public bool IsAdmin =>
         Spec.Flags.HasFlag(CommandFlags.Admin)
         || (Spec.AdminSubcommands.Count > 0 && Count > 1 && Spec.AdminSubcommands.Any(name => Is(1, name)));
 
-    /// <summary>An argument.</summary>
+    /// <summary>Gets the argument at the given index. Index 0 is the command name.</summary>
     public byte[] this[int index] => Arguments[index];
 
-    /// <summary>An argument as text, in capitals where it is an option's name.</summary>
+    /// <summary>Returns the argument at the given index, decoded as UTF-8.</summary>
     public string Text(int index) => Encoding.UTF8.GetString(Arguments[index]);
 
-    /// <summary>True when an argument is this word, in capitals or not.</summary>
+    /// <summary>Returns true if the argument at the given index equals the word, ignoring ASCII case.</summary>
     public bool Is(int index, string word) => Is(Arguments[index], word);
 
-    /// <summary>True when an argument is this word, in capitals or not.</summary>
+    /// <summary>Returns true if the argument equals the word, ignoring ASCII case.</summary>
     public static bool Is(ReadOnlySpan<byte> argument, string word) => Ascii.EqualsIgnoreCase(argument, word);
 
-    /// <summary>Reads a whole number.</summary>
+    /// <summary>Parses the argument at the given index as a 64-bit integer.</summary>
     public bool TryInteger(int index, out long number) => RespNumber.TryRead(Arguments[index], out number);
 
-    /// <summary>Puts an operation into the client's batch. What is too long is answered without sending it.</summary>
-    /// <param name="key">The key.</param>
-    /// <param name="operation">What to do.</param>
+    /// <summary>
+    /// Adds an operation to the connection's batch. If the key or value violates a size limit, the request is refused without
+    /// being sent to the cluster.
+    /// </summary>
+    /// <param name="key">The key to operate on.</param>
+    /// <param name="operation">The operation to perform on the key.</param>
     public RespRequest Submit(byte[] key, Operation operation)
     {
         var settings = Server.Node.Settings;
@@ -60,7 +67,9 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         return request;
     }
 
-    /// <summary>Runs one operation by itself, in a command of several steps.</summary>
+    /// <summary>
+    /// Runs a single operation outside the connection's batch. Commands that consist of several steps use this method.
+    /// </summary>
     public Task<OperationResult> RunAsync(Key key, Operation operation)
     {
         var call = new PendingCall(key, operation, Server.Node.Settings.RequestTimeoutMs);
@@ -68,6 +77,6 @@ internal sealed record CommandCall(RespConnection Connection, CommandSpec Spec, 
         return call.Task.WaitAsync(Server.Stopping);
     }
 
-    // Of a request that is refused before it is sent.
+    // A placeholder for the empty key, used in requests that are refused before they are sent.
     private static readonly Key NoKey = new([0]);
 }

@@ -2,7 +2,7 @@ using System.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>COMMAND: the table, told to clients.</summary>
+/// <summary>Implements the Redis COMMAND command, which describes the supported commands to clients.</summary>
 internal static class CommandCommand
 {
     private static readonly string[] Names = ["COUNT", "DOCS", "GETKEYS", "INFO", "LIST"];
@@ -15,8 +15,8 @@ internal static class CommandCommand
             Group = "server",
             Since = "2.8.13",
             Subcommands = Names,
-            Summary = "Says which commands there are.",
-            Differs = "Arguments are not described one by one. Of LIST's filters only PATTERN finds anything.",
+            Summary = "Returns information about the supported commands.",
+            Differs = "DOCS does not describe individual arguments. The MODULE and ACLCAT filters of LIST always return an empty result.",
             Plan = Run,
         },
     ];
@@ -26,9 +26,9 @@ internal static class CommandCommand
         if (call.Count == 1)
             return writer => WriteInfo(writer, CommandTable.Served);
         var (names, most) = (call.Arguments[2..], call.Server.Settings.MaxPipeline);
-        // What is said of each is many times as long as its name.
+        // Limit the number of names, because the description of a command is many times larger than its name.
         if (names.Length > most)
-            return Fail($"ERR COMMAND takes at most {most} names at a time (firecloud.resp.max-pipeline).");
+            return Fail($"ERR COMMAND accepts at most {most} command names per call (firecloud.resp.max-pipeline).");
         switch (Encoding.UTF8.GetString(call[1]).ToUpperInvariant())
         {
             case "COUNT" when call.Count == 2:
@@ -92,7 +92,8 @@ internal static class CommandCommand
         };
     }
 
-    // Name, arity, flags, first key, last key, step, categories, tips, key specifications, subcommands.
+    // Writes ten elements per command: name, arity, flags, first key, last key, step, categories, tips, key specifications and
+    // subcommands.
     private static void WriteInfo(RespWriter writer, IReadOnlyList<CommandSpec?> specs)
     {
         writer.Array(specs.Count);

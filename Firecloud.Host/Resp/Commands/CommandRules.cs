@@ -3,17 +3,19 @@ using Firecloud.Actors.Settings;
 namespace Firecloud.Host.Resp;
 
 /// <summary>
-/// What is checked before a command runs, in Redis' order: arity, password, rights, and our bound on keys.
+/// Validates a command before it runs. The checks follow the order that Redis uses (arity, authentication, permissions), followed
+/// by Firecloud's limit on the number of keys.
 /// </summary>
 internal static class CommandRules
 {
-    /// <summary>Why a command is not run, or null.</summary>
+    /// <summary>Returns the error with which the command must be rejected, or null if the command may run.</summary>
     public static string? WhyNot(CommandCall call)
     {
         var spec = call.Spec;
         if (!spec.Takes(call.Count))
             return RespErrors.WrongArity(spec.LowerName);
-        // Clients of RESP2 take whatever comes then for a message.
+        // A subscribed RESP2 client cannot distinguish responses from published messages, so most commands are not allowed in
+        // that state.
         if (
             call.Session.Protocol == 2
             && call.Connection.Pushes.Subscriptions > 0
@@ -30,7 +32,7 @@ internal static class CommandRules
         var most = call.Server.Settings.MaxPipeline;
         var keys = (call.Count - spec.Keys.First + spec.Keys.Step - 1) / spec.Keys.Step;
         return spec.Keys.Last < 0 && keys > most
-            ? $"ERR {spec.Name} names {keys} keys; at most {most} are taken at a time (firecloud.resp.max-pipeline). Name fewer."
+            ? $"ERR {spec.Name} was called with {keys} keys, but the limit is {most} (firecloud.resp.max-pipeline). Use fewer keys per command."
             : null;
     }
 

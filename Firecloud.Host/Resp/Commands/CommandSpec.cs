@@ -1,63 +1,69 @@
-// CommandSpec.cs - one command as data: the server runs by it, COMMAND answers from it, docs/COMMANDS.md is printed from it.
+// Each Redis command is defined as data. The same definition drives command dispatch, the output of COMMAND, and the generated
+// docs/COMMANDS.md.
 namespace Firecloud.Host.Resp;
 
-/// <summary>What a command does to whom; the words of Redis' COMMAND.</summary>
+/// <summary>The properties of a command, corresponding to the flags that the Redis COMMAND command reports.</summary>
 [Flags]
 internal enum CommandFlags
 {
-    /// <summary>Nothing of the below.</summary>
+    /// <summary>The command has no flags.</summary>
     None = 0,
 
-    /// <summary>May change keys.</summary>
+    /// <summary>The command may modify keys.</summary>
     Write = 1,
 
-    /// <summary>Reads keys.</summary>
+    /// <summary>The command reads keys but does not modify them.</summary>
     ReadOnly = 2,
 
-    /// <summary>For operators.</summary>
+    /// <summary>The command is administrative and requires the admin permission.</summary>
     Admin = 4,
 
-    /// <summary>Before the password is said.</summary>
+    /// <summary>The command may run before the client has authenticated.</summary>
     NoAuth = 8,
 
-    /// <summary>Needs no work that grows with the store.</summary>
+    /// <summary>The cost of the command does not grow with the size of the store.</summary>
     Fast = 16,
 }
 
-/// <summary>What kind of value a command works with.</summary>
+/// <summary>The type of value that a command operates on.</summary>
 internal enum ValueKind
 {
-    /// <summary>Any, or none.</summary>
+    /// <summary>The command accepts any type of value, or does not access a value.</summary>
     Any,
 
-    /// <summary>Bytes.</summary>
+    /// <summary>A Redis string, which is a sequence of bytes.</summary>
     String,
 
-    /// <summary>Fields with values.</summary>
+    /// <summary>A Redis hash, which maps fields to values.</summary>
     Hash,
 }
 
-/// <summary>Writes an answer, once everything that it needs is done.</summary>
-/// <param name="writer">The client's.</param>
+/// <summary>
+/// Writes the response to a command. The delegate is invoked after all of the command's operations have completed.
+/// </summary>
+/// <param name="writer">The writer for the client's connection.</param>
 internal delegate void Answer(RespWriter writer);
 
-/// <summary>Where the keys are among the arguments, as COMMAND says it: the name is 0.</summary>
-/// <param name="First">The first key; 0 for no keys.</param>
-/// <param name="Last">The last one; negative from the end.</param>
-/// <param name="Step">From one to the next.</param>
+/// <summary>
+/// The positions of the keys among a command's arguments, in the format of the Redis COMMAND command. Position 0 is the command
+/// name.
+/// </summary>
+/// <param name="First">The position of the first key, or 0 if the command has no keys.</param>
+/// <param name="Last">The position of the last key. A negative value counts from the end.</param>
+/// <param name="Step">The distance between the positions of consecutive keys.</param>
 internal readonly record struct KeyPositions(int First, int Last, int Step)
 {
-    /// <summary>One key, the first argument.</summary>
+    /// <summary>Gets the key positions of a command whose only key is its first argument.</summary>
     public static KeyPositions One => new(1, 1, 1);
 
-    /// <summary>All arguments are keys.</summary>
+    /// <summary>Gets the key positions of a command whose arguments are all keys.</summary>
     public static KeyPositions All => new(1, -1, 1);
 
-    /// <summary>Every second argument is a key.</summary>
+    /// <summary>Gets the key positions of a command whose arguments are key-value pairs.</summary>
     public static KeyPositions Pairs => new(1, -1, 2);
 
-    /// <summary>The keys of a command.</summary>
-    /// <param name="arguments">With its name.</param>
+    /// <summary>Extracts the keys from a command's arguments.</summary>
+    /// <param name="arguments">The command name followed by its arguments.</param>
     public IEnumerable<byte[]> Of(byte[][] arguments)
     {
         if (First == 0)
@@ -68,27 +74,31 @@ internal readonly record struct KeyPositions(int First, int Last, int Step)
     }
 }
 
-/// <summary>One command.</summary>
-/// <param name="Name">In capitals.</param>
-/// <param name="Arity">Arguments with the name; negative: at least so many.</param>
-/// <param name="Flags">What it does.</param>
+/// <summary>The definition of a Redis command, including its metadata, documentation and handler.</summary>
+/// <param name="Name">The command name in upper case.</param>
+/// <param name="Arity">The number of arguments, including the command name. A negative value -N means at least N.</param>
+/// <param name="Flags">The flags that classify the command, such as write or admin.</param>
 internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
 {
-    /// <summary>The name in small letters, as errors and COMMAND have it.</summary>
+    /// <summary>Gets the command name in lower case, as used in error messages and in the output of COMMAND.</summary>
     public string LowerName { get; } = Name.ToLowerInvariant();
 
-    /// <summary>Its arguments, for people.</summary>
+    /// <summary>The human-readable syntax of the command's arguments.</summary>
     public string Syntax { get; init; } = "";
 
-    /// <summary>What it does, in a sentence.</summary>
+    /// <summary>A short user-facing description of the command.</summary>
     public required string Summary { get; init; }
 
     /// <summary>
-    /// Redis' groups: connection, server, string, hash, generic, transactions, scripting, pubsub; and firecloud.
+    /// The command group. This is a Redis group (connection, server, string, hash, generic, transactions, scripting or pubsub),
+    /// or "firecloud" for Firecloud's extensions.
     /// </summary>
     public required string Group { get; init; }
 
-    /// <summary>With another kind it answers WRONGTYPE, and changes nothing.</summary>
+    /// <summary>
+    /// Gets the type of value that the command requires. On a key of another type, the command returns WRONGTYPE and changes
+    /// nothing.
+    /// </summary>
     public ValueKind ValueKind =>
         Group switch
         {
@@ -97,37 +107,46 @@ internal sealed record CommandSpec(string Name, int Arity, CommandFlags Flags)
             _ => ValueKind.Any,
         };
 
-    /// <summary>The version of Redis that brought it; of Firecloud's own the version of Firecloud.</summary>
+    /// <summary>The Redis version that introduced the command, or the Firecloud version for a Firecloud extension.</summary>
     public string Since { get; init; } = "1.0.0";
 
-    /// <summary>Its keys.</summary>
+    /// <summary>The positions of the keys among the command's arguments.</summary>
     public KeyPositions Keys { get; init; }
 
-    /// <summary>What happens at one moment, where that is not the whole command on its one key.</summary>
+    /// <summary>
+    /// A user-facing description of the command's atomicity, or null if the whole command is atomic on its single key.
+    /// </summary>
     public string? Atomicity { get; init; }
 
-    /// <summary>What Redis does differently; every difference that the tests find is here.</summary>
+    /// <summary>
+    /// A user-facing description of the differences from Redis, or null if there are none. Every difference that the
+    /// compatibility tests find must be listed here.
+    /// </summary>
     public string? Differs { get; init; }
 
-    /// <summary>Names of what follows it, for CLIENT and the like.</summary>
+    /// <summary>The subcommand names of a container command such as CLIENT.</summary>
     public IReadOnlyList<string> Subcommands { get; init; } = [];
 
-    /// <summary>Those of them that are for operators, in capitals.</summary>
+    /// <summary>The upper-case names of the subcommands that require the admin permission.</summary>
     public IReadOnlyList<string> AdminSubcommands { get; init; } = [];
 
-    /// <summary>Puts its operations into the batch.</summary>
+    /// <summary>
+    /// The handler of a pipelined command. The handler adds the command's operations to the connection's batch and returns a
+    /// delegate that writes the response.
+    /// </summary>
     public Func<CommandCall, Answer>? Plan { get; init; }
 
     /// <summary>
-    /// Runs it by itself, when everything before it is answered: it changes the session, or takes several steps.
+    /// The handler of a command that runs exclusively, after all earlier commands of the connection have completed. Commands that
+    /// modify the session or need several steps use this handler.
     /// </summary>
     public Func<CommandCall, Task<Answer>>? Run { get; init; }
 
-    /// <summary>True for a number of arguments that it takes.</summary>
-    /// <param name="count">With the name.</param>
+    /// <summary>Returns true if the command accepts the given number of arguments.</summary>
+    /// <param name="count">The number of arguments, including the command name.</param>
     public bool Takes(int count) => Arity >= 0 ? count == Arity : count >= -Arity;
 
-    /// <summary>The flags in Redis' words.</summary>
+    /// <summary>Returns the names that Redis uses for the command's flags.</summary>
     public IEnumerable<string> FlagNames()
     {
         if (Flags.HasFlag(CommandFlags.Write))

@@ -1,15 +1,16 @@
-// CommandTable.cs - every command that Firecloud knows. The rows are beside the code that runs them; here they come together.
 using System.Collections.Frozen;
 using System.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>The commands.</summary>
+/// <summary>
+/// The table of all known Redis commands. Each definition is declared next to its handler and is collected here.
+/// </summary>
 internal static class CommandTable
 {
     private const int LongestName = 32;
 
-    /// <summary>Stands for a command that is none.</summary>
+    /// <summary>The placeholder definition for an unrecognized command name.</summary>
     public static readonly CommandSpec Unknown = new("UNKNOWN", -1, CommandFlags.None) { Summary = "", Group = "" };
 
     private static readonly FrozenDictionary<string, CommandSpec> ByName = (
@@ -38,12 +39,12 @@ internal static class CommandTable
             ]
     ).ToFrozenDictionary(c => c.Name, StringComparer.OrdinalIgnoreCase);
 
-    /// <summary>All that are served, by name.</summary>
+    /// <summary>Gets the supported commands, sorted by name.</summary>
     public static IReadOnlyList<CommandSpec> Served { get; } =
     [.. ByName.Values.Where(c => c.Group != RefusedCommands.Group).OrderBy(c => c.Name, StringComparer.Ordinal)];
 
-    /// <summary>A command, or null.</summary>
-    /// <param name="name">In any letters.</param>
+    /// <summary>Returns the definition of a command, or null if the name is unknown.</summary>
+    /// <param name="name">The command name, which is matched case-insensitively.</param>
     public static CommandSpec? Find(ReadOnlySpan<byte> name)
     {
         if (name.Length is 0 or > LongestName)

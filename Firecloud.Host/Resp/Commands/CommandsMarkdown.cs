@@ -1,9 +1,10 @@
-// CommandsMarkdown.cs - prints docs/COMMANDS.md from the command table: what is written there is what runs.
 using System.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>docs/COMMANDS.md.</summary>
+/// <summary>
+/// Generates the command reference docs/COMMANDS.md from the command table, so that the documentation matches the implementation.
+/// </summary>
 internal static class CommandsMarkdown
 {
     private static readonly (string Group, string Title)[] Groups =
@@ -13,41 +14,43 @@ internal static class CommandsMarkdown
         ("generic", "Keys"),
         ("transactions", "Transactions"),
         ("scripting", "Scripts"),
-        ("pubsub", "Changes of keys"),
-        ("firecloud", "Firecloud's own"),
+        ("pubsub", "Keyspace notifications"),
+        ("firecloud", "Firecloud extensions"),
         ("connection", "Connection"),
         ("server", "Server"),
     ];
 
     private const string Head = """
-        # Commands of the Redis protocol
+        # Redis command reference
 
-        Printed from the server's own table by `Firecloud.Host commands-md`; a test keeps it current. How to switch the protocol on, users, TLS
-        and limits: [reference.md](reference.md#redis-protocol).
+        This page is generated from the server's command table by `Firecloud.Host commands-md`, and a test checks that it is up to date. To enable
+        the Redis protocol and to configure users, TLS and limits, see [reference.md](reference.md#redis-protocol).
 
-        Every node takes every command, in RESP2 and RESP3. What is read is the newest value, whichever node is asked: all commands on one key
-        are linearizable ([guarantees.md](guarantees.md)), but for the few whose line "At one moment" says otherwise.
+        Every node accepts every command, over both RESP2 and RESP3. A read returns the latest value regardless of which node receives it. All
+        commands on a single key are linearizable ([guarantees.md](guarantees.md)), unless the command's "Atomicity" note states otherwise.
 
-        ## What to know first
-        - **One key at a time.** A command over several keys acts on each by itself. Transactions (MULTI, EXEC, WATCH) are about one key. What
-          has to change together goes into one value, or into one hash.
-        - **Pipelines.** Commands that a client sends without waiting for answers run at the same time, and are answered in order. Those that
-          name the same key run in the client's order. Those of different keys have no order: wait for an answer where one has to come first.
-          Of SETs of one key that come side by side only the last may be sent on: the values between are seen by nobody.
-        - **Errors.** Below. After `UNKNOWN` or `PARTIAL`, and when the connection is lost before the answer, get the keys before you write again;
-          with every other error the command was certainly not done.
-        - **Transactions of client libraries**: some put MULTI and EXEC around every pipeline. Switch that off where it names several keys (Python:
-          `pipeline(transaction=False)`): such a transaction is refused, and nothing of it is done.
-        - **Versions.** Clients are told that this is Redis 8.4: from then on there are commands by which locks are given back safely (DELEX, SET IFEQ).
-        - **Times.** A value expires by the clock of the node that owns its key, which also counts times "from now": the clock of the node that is
-          asked, and the client's, do no harm. TTL and PTTL are told by the clock of the node that is asked. What is gone stays gone
-          ([protocol.md](protocol.md), section 11). To let a key expire, or to let it stay, is a write: it gives the key a new version.
-        - **Locks.** FIRECLOUD.LOCK answers a *fencing token*: a text of 58 characters, higher (compared as text, or byte by byte) than every token that
-          was ever given for this key, also across its deletion and expiry. A holder that was paused for longer than its lock lasts does not
-          know that it has lost it: send the token along with whatever the lock protects, and let that refuse a token lower than the highest it
-          has seen. A lock is a plain key that holds the holder's name: SET and DEL break it. Choose a name that nobody else has.
-        - **Keys** have 1 byte to 1 KiB, values at most 1 MiB by default. The empty key is refused.
-        - **MOVED and ASK** are never answered: use a client for a single server, with one or all nodes as its endpoints, not one for Redis Cluster.
+        ## Before you start
+        - **Atomicity is per key.** A multi-key command operates on each key independently. A transaction (MULTI, EXEC, WATCH) is limited to one
+          key. Store data that must change atomically in a single value or a single hash.
+        - **Pipelining.** Pipelined commands run concurrently, and their responses are returned in order. Commands on the same key run in the
+          order in which the client sent them. Commands on different keys may run in any order, so wait for a response if the order matters.
+          Consecutive pipelined SETs of the same key may be coalesced into the last one, and then no client observes the intermediate values.
+        - **Errors.** After an `UNKNOWN` or `PARTIAL` error, or if the connection is lost before the response arrives, the command may have been
+          applied. Read the affected keys before you retry the write. Any other error means that the command was not applied.
+        - **Implicit transactions.** Some client libraries wrap every pipeline in MULTI and EXEC. Disable this for pipelines that use several keys
+          (in Python, use `pipeline(transaction=False)`). Firecloud refuses a multi-key transaction and applies none of its commands.
+        - **Reported version.** Firecloud identifies itself as Redis 8.4, the first version with commands that release a lock safely (DELEX, SET IFEQ).
+        - **Expiration.** The clock of the node that owns a key determines when the key expires, and relative times are measured by that clock too.
+          The clocks of the client and of the node that receives the command do not affect expiration, but TTL and PTTL compute the remaining time
+          with the receiving node's clock. An expired key never reappears (see expiration in [protocol.md](protocol.md)). Setting or removing an
+          expiration is a write and gives the key a new version.
+        - **Locks.** FIRECLOUD.LOCK returns a *fencing token*, a string of 58 characters. In ordinal (bytewise) order, the token is greater than every
+          earlier token for that key, even if the key was deleted or expired in between. A holder that is paused for longer than its lease does not
+          know that it has lost the lock. Pass the token to the protected resource, which should reject any token lower than the highest that it has
+          seen. A lock is an ordinary key whose value is the holder's name, so SET and DEL break the lock. Give each holder a unique name.
+        - **Size limits.** By default, a key can be 1 byte to 1 KiB long, and a value can be up to 1 MiB long. The empty key is refused.
+        - **No Redis Cluster redirects.** Firecloud never returns MOVED or ASK. Use a standalone Redis client, not a Redis Cluster client, and
+          configure one or all nodes as its endpoints.
 
         """;
 
@@ -55,40 +58,40 @@ internal static class CommandsMarkdown
     [
         (
             "StackExchange.Redis",
-            "Works: values, hashes, expiry, locks (`LockTake`, `LockExtend`, `LockRelease`), transactions and conditions about one key, `KEYS` and `SCAN`, subscriptions to changes of keys (`__keyspace@0__:…`). "
-                + "Not: lists, sets, sorted sets, streams, messages between clients."
+            "Supported: strings, hashes, expiration, locks (`LockTake`, `LockExtend`, `LockRelease`), single-key transactions and conditions, `KEYS` and `SCAN`, and keyspace notifications (`__keyspace@0__:…`). "
+                + "Not supported: lists, sets, sorted sets, streams, and publishing messages between clients."
         ),
         (
             "Microsoft.Extensions.Caching.StackExchangeRedis",
-            "Works, also under HybridCache. `AddFirecloudCache` of Firecloud.Extensions has the same interfaces without Redis' protocol."
+            "Supported, including as the backend of HybridCache. `AddFirecloudCache` in Firecloud.Extensions provides the same interfaces without the Redis protocol."
         ),
         (
             "DistributedLock.Redis",
-            "`RedisDistributedLock` works, with one Firecloud cluster as its one database. Not: reader-writer locks and semaphores, which need sets."
+            "`RedisDistributedLock` is supported, with one Firecloud cluster as its only database. Reader-writer locks and semaphores are not supported, because they require sets."
         ),
         (
             "RedLock.net",
-            "Works, with one Firecloud cluster as its one endpoint: the cluster is what several Redis servers are there."
+            "Supported, with one Firecloud cluster as its only endpoint. The cluster provides the fault tolerance that RedLock otherwise gets from several Redis servers."
         ),
     ];
 
-    /// <summary>The whole document.</summary>
+    /// <summary>Returns the complete command reference as Markdown.</summary>
     public static string Print()
     {
         var text = new StringBuilder(Head.ReplaceLineEndings("\n"));
         Line(text, "");
-        Line(text, "## Packages for .NET");
-        Line(text, "Unchanged, as they come from NuGet. What is said to work is tested.");
+        Line(text, "## Compatible .NET packages");
+        Line(text, "These NuGet packages work without modification. Tests cover the features that are listed as supported.");
         Line(text, "");
-        Line(text, "| package | |");
+        Line(text, "| Package | Compatibility |");
         Line(text, "| --- | --- |");
         foreach (var (package, what) in Packages)
             Line(text, $"| {package} | {what} |");
         Line(text, "");
-        Line(text, "## Errors of Firecloud's own");
-        Line(text, "None of them is one that client libraries try again by themselves.");
+        Line(text, "## Firecloud-specific errors");
+        Line(text, "Redis client libraries do not automatically retry any of these errors.");
         Line(text, "");
-        Line(text, "| first word | meaning |");
+        Line(text, "| Error prefix | Meaning |");
         Line(text, "| --- | --- |");
         foreach (var (word, meaning) in RespErrors.Words)
             Line(text, $"| `{word}` | {meaning} |");
@@ -100,10 +103,10 @@ internal static class CommandsMarkdown
                 Print(text, spec);
         }
         Line(text, "");
-        Line(text, "## Refused");
-        Line(text, "Known by name and answered with an error that says what to use instead.");
+        Line(text, "## Unsupported commands");
+        Line(text, "Firecloud recognizes these commands and returns an error that suggests an alternative.");
         Line(text, "");
-        Line(text, "| family | instead | commands |");
+        Line(text, "| Category | Alternative | Commands |");
         Line(text, "| --- | --- | --- |");
         foreach (var (family, instead, names) in RefusedCommands.Families)
             Line(text, $"| {family} | {instead} | {string.Join(", ", names)} |");
@@ -120,11 +123,11 @@ internal static class CommandsMarkdown
             : spec.Flags.HasFlag(CommandFlags.Write) ? "write"
             : null;
         if (rights is not null)
-            Line(text, $"- Right: `{rights}`.");
+            Line(text, $"- Required permission: `{rights}`.");
         if (spec.Atomicity is not null)
-            Line(text, $"- At one moment: {spec.Atomicity}");
+            Line(text, $"- Atomicity: {spec.Atomicity}");
         if (spec.Differs is not null)
-            Line(text, $"- Unlike Redis: {spec.Differs}");
+            Line(text, $"- Differences from Redis: {spec.Differs}");
     }
 
     private static void Line(StringBuilder text, string line) => text.Append(line).Append('\n');

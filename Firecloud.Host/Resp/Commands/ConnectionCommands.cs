@@ -3,7 +3,7 @@ using Firecloud.Actors.Settings;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Commands about the connection itself.</summary>
+/// <summary>Implements the Redis connection management commands, such as HELLO, AUTH and PING.</summary>
 internal static class ConnectionCommands
 {
     private const CommandFlags Open = CommandFlags.NoAuth | CommandFlags.Fast;
@@ -16,48 +16,48 @@ internal static class ConnectionCommands
             Syntax = "[2 | 3 [AUTH user password] [SETNAME name]]",
             Group = Group,
             Since = "6.0.0",
-            Summary = "Chooses the protocol's version; logs in; names the connection.",
+            Summary = "Selects the protocol version, and optionally authenticates the client and names the connection.",
             Run = HelloAsync,
         },
         new("AUTH", -2, Open)
         {
             Syntax = "[user] password",
             Group = Group,
-            Summary = "Logs in. Without a name the user is `default`.",
+            Summary = "Authenticates the connection. If no user name is given, the user `default` is assumed.",
             Run = AuthAsync,
         },
         new("PING", -1, CommandFlags.Fast)
         {
             Syntax = "[message]",
             Group = Group,
-            Summary = "Answers PONG, or the message. Says nothing of the cluster.",
+            Summary = "Returns PONG, or the message if one is given. The response does not indicate whether the cluster is healthy.",
             Plan = Ping,
         },
         new("ECHO", 2, CommandFlags.Fast)
         {
             Syntax = "message",
             Group = Group,
-            Summary = "Answers the message.",
+            Summary = "Returns the given message.",
             Plan = call => writer => writer.Bulk(call[1].AsSpan()),
         },
         new("QUIT", -1, Open)
         {
             Group = Group,
-            Summary = "Ends the connection.",
+            Summary = "Closes the connection.",
             Run = Quit,
         },
         new("RESET", 1, Open)
         {
             Group = Group,
             Since = "6.2.0",
-            Summary = "Makes the connection as it was when it began: RESP2, no name, logged out.",
+            Summary = "Resets the connection to its initial state. It selects RESP2, clears the connection name and logs the user out.",
             Run = Reset,
         },
         new("SELECT", 2, CommandFlags.Fast)
         {
             Syntax = "0",
             Group = Group,
-            Summary = "There is one database, 0.",
+            Summary = "Selects a database. Only database 0 exists.",
             Differs = "Redis has 16 databases; Firecloud has one.",
             Plan = Select,
         },
@@ -103,7 +103,7 @@ internal static class ConnectionCommands
         if (call.Connection.LogIn(user) is { } full)
             return Fail(full);
         if (version == 2)
-            await call.Connection.EndPushesAsync(); // a client of RESP2 would take them for answers
+            await call.Connection.EndPushesAsync(); // A RESP2 client would mistake push messages for responses.
         (session.Protocol, session.Name) = ((int)version, name ?? session.Name);
         return writer => WriteHello(writer, session);
     }
@@ -165,7 +165,8 @@ internal static class ConnectionCommands
         catch (OperationCanceledException)
         {
             call.Connection.Close();
-            return new Login(null, RespErrors.TooMuchOfStranger, false); // or it went, and nobody reads this
+            // The client either sent too much data during the login or has disconnected.
+            return new Login(null, RespErrors.TooMuchOfStranger, false);
         }
         server.Audit.NoteLogin(session.From, name, login);
         return login;

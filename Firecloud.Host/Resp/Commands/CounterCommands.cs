@@ -2,20 +2,20 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>INCR and its kin.</summary>
+/// <summary>Implements the Redis counter commands INCR, DECR, INCRBY, DECRBY and INCRBYFLOAT.</summary>
 internal static class CounterCommands
 {
     private const CommandFlags Flags = CommandFlags.Write | CommandFlags.Fast;
-    private const string Numbers = "A value like +5 or 007 is a number here; Redis wants it written 5 or 7.";
+    private const string Numbers = "Stored values such as +5 or 007 are accepted as integers. Redis accepts only the canonical forms 5 and 7.";
 
     private static readonly Update AddDecimal = new() { Change = UpdateChange.AddDecimal, ReturnsNew = true };
 
     public static readonly CommandSpec[] All =
     [
-        Row("INCR", 2, "key", "Adds 1 to a whole number of 64 bits; an absent key counts as 0.", _ => 1),
-        Row("DECR", 2, "key", "Takes 1 off.", _ => -1),
-        Row("INCRBY", 3, "key number", "Adds a number.", call => call.TryInteger(2, out var number) ? number : null),
-        Row("DECRBY", 3, "key number", "Takes a number off.", call =>
+        Row("INCR", 2, "key", "Increments a 64-bit integer by 1 and returns the result. A missing key is treated as 0.", _ => 1),
+        Row("DECR", 2, "key", "Decrements a 64-bit integer by 1 and returns the result.", _ => -1),
+        Row("INCRBY", 3, "key number", "Increments a 64-bit integer by the given number and returns the result.", call => call.TryInteger(2, out var number) ? number : null),
+        Row("DECRBY", 3, "key number", "Decrements a 64-bit integer by the given number and returns the result.", call =>
             call.TryInteger(2, out var number) ? unchecked(-number) : null
         ),
         new("INCRBYFLOAT", 3, Flags)
@@ -24,10 +24,10 @@ internal static class CounterCommands
             Group = "string",
             Since = "2.6.0",
             Keys = KeyPositions.One,
-            Summary = "Adds a decimal number; an absent key counts as 0. The sum.",
+            Summary = "Increments a value by a decimal number and returns the result. A missing key is treated as 0.",
             Differs =
-                "Decimal numbers are added exactly, to 28 digits, 17 of them behind the point: 0.1 and 0.2 are 0.3. Redis computes with binary floating point, "
-                + "so its last digits may differ. Beyond 1e28, and inf, nan and hexadecimal numbers, are refused.",
+                "Firecloud uses exact decimal arithmetic with 28 digits, up to 17 of them after the decimal point, so 0.1 plus 0.2 is 0.3. Redis uses binary floating point, "
+                + "so its last digits may differ. Magnitudes above 1e28, inf, nan and hexadecimal numbers are refused.",
             Plan = AddFloat,
         },
     ];
@@ -47,7 +47,7 @@ internal static class CounterCommands
     {
         if (delta is not { } number)
             return writer => writer.Error(RespErrors.NotAnInteger);
-        // The one number that has no opposite.
+        // long.MinValue is the only 64-bit integer that cannot be negated.
         if (number == long.MinValue && call.Spec.Name == "DECRBY")
             return writer => writer.Error("ERR decrement would overflow");
         var request = call.Submit(call[1], Operation.Increment(number));
@@ -90,6 +90,6 @@ internal static class CounterCommands
     {
         var isNumber =
             request.Result is { ValueKnown: true, Value: var value } && (value is null || Decimals.TryRead(value, out _));
-        return isNumber ? "ERR increment would leave the range of -1e28 to 1e28" : RespErrors.NotAFloat;
+        return isNumber ? "ERR increment would produce a result outside the range -1e28 to 1e28" : RespErrors.NotAFloat;
     }
 }

@@ -1,17 +1,21 @@
-// ExpiryCommands.cs - when values expire: asked, set, taken away. Each is one operation, decided by the key's owner.
 using Firecloud.Protocol;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>EXPIRE, TTL and their kin.</summary>
+/// <summary>
+/// Implements the Redis commands that read, set and remove the expiration of a key. Each command is a single operation that the
+/// key's owner evaluates.
+/// </summary>
 internal static class ExpiryCommands
 {
     private const string Group = "generic";
     private const string Conditions =
-        "Only where it has no such time (NX) or has one (XX), or where the new one is later (GT) or earlier (LT): 1, else 0.";
+        "The options apply the change only if the key has no expiration (NX), if it has one (XX), or if the new expiration is later (GT) or earlier (LT). Returns 1 if the expiration was set, and 0 otherwise.";
 
-    /// <summary>Takes an expiry away, where there is one.</summary>
+    /// <summary>
+    /// Gets the update that removes a key's expiration. The update is applied only if the key has an expiration.
+    /// </summary>
     public static Update Stay { get; } =
         new()
         {
@@ -27,36 +31,36 @@ internal static class ExpiryCommands
         Ask(
             "TTL",
             "1.0.0",
-            "Seconds until the value expires, rounded; -1 where it never does, -2 where there is none.",
+            "Returns the remaining time to live of a key, rounded to seconds. Returns -1 if the key has no expiration, and -2 if the key does not exist.",
             1000,
             isAbsolute: false
         ),
-        Ask("PTTL", "2.6.0", "The same in milliseconds.", 1, isAbsolute: false),
+        Ask("PTTL", "2.6.0", "Returns the remaining time to live of a key like TTL, but in milliseconds.", 1, isAbsolute: false),
         Ask(
             "EXPIRETIME",
             "7.0.0",
-            "When the value expires, seconds since 1970; -1 where it never does, -2 where there is none.",
+            "Returns the expiration time of a key as a Unix timestamp in seconds. Returns -1 if the key has no expiration, and -2 if the key does not exist.",
             1000,
             isAbsolute: true
         ),
-        Ask("PEXPIRETIME", "7.0.0", "The same in milliseconds.", 1, isAbsolute: true),
-        Expire("EXPIRE", "1.0.0", "seconds", $"Lets the value expire after a time. {Conditions}", TimeForm.Seconds),
-        Expire("PEXPIRE", "2.6.0", "milliseconds", "The same in milliseconds.", TimeForm.Milliseconds),
+        Ask("PEXPIRETIME", "7.0.0", "Returns the expiration time of a key like EXPIRETIME, but in milliseconds.", 1, isAbsolute: true),
+        Expire("EXPIRE", "1.0.0", "seconds", $"Sets the time to live of a key in seconds. {Conditions}", TimeForm.Seconds),
+        Expire("PEXPIRE", "2.6.0", "milliseconds", "Sets the time to live of a key like EXPIRE, but in milliseconds.", TimeForm.Milliseconds),
         Expire(
             "EXPIREAT",
             "1.2.0",
             "seconds",
-            $"Lets the value expire at a time, seconds since 1970. {Conditions}",
+            $"Sets the expiration time of a key as a Unix timestamp in seconds. {Conditions}",
             TimeForm.SecondsSince1970
         ),
-        Expire("PEXPIREAT", "2.6.0", "milliseconds", "The same in milliseconds.", TimeForm.MillisecondsSince1970),
+        Expire("PEXPIREAT", "2.6.0", "milliseconds", "Sets the expiration time of a key like EXPIREAT, but in milliseconds.", TimeForm.MillisecondsSince1970),
         new("PERSIST", 2, CommandFlags.Write | CommandFlags.Fast)
         {
             Syntax = "key",
             Group = Group,
             Since = "2.2.0",
             Keys = KeyPositions.One,
-            Summary = "Lets the value stay: 1, or 0 where there is none or it never expires.",
+            Summary = "Removes the expiration of a key. Returns 1 on success, and 0 if the key does not exist or has no expiration.",
             Plan = call => StringCommands.Flag(call.Submit(call[1], Operation.Of(Stay))),
         },
     ];

@@ -3,24 +3,26 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>How a command says when a value expires: so many seconds or milliseconds, from now or since 1970.</summary>
-/// <param name="UnitMs">Milliseconds of one unit.</param>
-/// <param name="IsAbsolute">Since 1970, not from now.</param>
+/// <summary>
+/// The format of an expiration argument, which is in seconds or milliseconds and is either relative or a Unix timestamp.
+/// </summary>
+/// <param name="UnitMs">The length of one unit of the argument, in milliseconds.</param>
+/// <param name="IsAbsolute">True if the argument is a Unix timestamp, false if it is relative to the current time.</param>
 internal readonly record struct TimeForm(long UnitMs, bool IsAbsolute)
 {
-    /// <summary>EX.</summary>
+    /// <summary>Gets the format of the EX option, a relative time in seconds.</summary>
     public static TimeForm Seconds => new(1000, false);
 
-    /// <summary>PX.</summary>
+    /// <summary>Gets the format of the PX option, a relative time in milliseconds.</summary>
     public static TimeForm Milliseconds => new(1, false);
 
-    /// <summary>EXAT.</summary>
+    /// <summary>Gets the format of the EXAT option, a Unix timestamp in seconds.</summary>
     public static TimeForm SecondsSince1970 => new(1000, true);
 
-    /// <summary>PXAT.</summary>
+    /// <summary>Gets the format of the PXAT option, a Unix timestamp in milliseconds.</summary>
     public static TimeForm MillisecondsSince1970 => new(1, true);
 
-    /// <summary>The form that an option names, or null.</summary>
+    /// <summary>Returns the time format of the option EX, PX, EXAT or PXAT, or null for any other option.</summary>
     public static TimeForm? Of(ReadOnlySpan<byte> option) =>
         CommandCall.Is(option, "EX") ? Seconds
         : CommandCall.Is(option, "PX") ? Milliseconds
@@ -41,21 +43,23 @@ internal readonly record struct TimeForm(long UnitMs, bool IsAbsolute)
     }
 }
 
-/// <summary>When a value expires.</summary>
-/// <param name="Ms">Milliseconds since 1970, or from now.</param>
-/// <param name="FromNow">From the moment at which the key's owner decides, by the owner's clock: this node's own may be
-/// wrong.</param>
+/// <summary>An absolute or relative expiration time.</summary>
+/// <param name="Ms">The Unix timestamp or the relative time, in milliseconds.</param>
+/// <param name="FromNow">
+/// True if the time is relative. The key's owner resolves a relative time with its own clock when it applies the operation,
+/// because the local clock may be wrong.
+/// </param>
 internal readonly record struct ExpiryTime(long Ms, bool FromNow)
 {
-    /// <summary>True for a time that is over by any clock.</summary>
+    /// <summary>True if the time is zero or negative, and is therefore in the past on every node's clock.</summary>
     public bool IsOver => Ms <= 0;
 
-    /// <summary>Reads the time of a command that wants one above zero.</summary>
-    /// <param name="call">The command.</param>
-    /// <param name="index">Where it is.</param>
-    /// <param name="form">How it is said.</param>
-    /// <param name="time">The time.</param>
-    /// <returns>What is wrong, or null.</returns>
+    /// <summary>Parses an expiration argument that must be positive.</summary>
+    /// <param name="call">The command that contains the argument.</param>
+    /// <param name="index">The index of the expiration argument.</param>
+    /// <param name="form">The format of the expiration argument.</param>
+    /// <param name="time">Receives the parsed expiration time.</param>
+    /// <returns>The error to return to the client, or null if the argument is valid.</returns>
     public static string? TryRead(CommandCall call, int index, TimeForm form, out ExpiryTime time)
     {
         time = default;
@@ -67,10 +71,10 @@ internal readonly record struct ExpiryTime(long Ms, bool FromNow)
         return null;
     }
 
-    /// <summary>The error for a time that is out of range.</summary>
+    /// <summary>Returns the Redis error for an expiration time that is out of range.</summary>
     public static string Wrong(CommandCall call) => $"ERR invalid expire time in '{call.Spec.LowerName}' command";
 
-    /// <summary>An operation that lets the value expire then.</summary>
-    /// <param name="operation">A put, or an update whose rule sets an expiry.</param>
+    /// <summary>Returns a copy of the operation that carries this expiration time.</summary>
+    /// <param name="operation">A put operation, or an update whose expiry rule sets an expiration.</param>
     public Operation On(Operation operation) => operation with { ExpiresAt = Math.Max(1, Ms), ExpiresFromNow = FromNow };
 }

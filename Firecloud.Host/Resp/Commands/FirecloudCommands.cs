@@ -4,7 +4,7 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>What Redis has no commands for.</summary>
+/// <summary>Implements the FIRECLOUD.* extension commands, which have no equivalent in Redis.</summary>
 internal static class FirecloudCommands
 {
     private const string Group = "firecloud";
@@ -19,7 +19,7 @@ internal static class FirecloudCommands
             Since = RespInfo.Version,
             Keys = KeyPositions.One,
             Summary =
-                "Value and version, for FIRECLOUD.CAS; of an absent key null and `none`. Versions of a key only grow, also across its deletion.",
+                "Returns the value of a key and its version, for use with FIRECLOUD.CAS. For a missing key, returns null and the version `none`. The versions of a key always increase, even if the key is deleted and created again.",
             Plan = Get,
         },
         new("FIRECLOUD.CAS", 4, CommandFlags.Write | CommandFlags.Fast)
@@ -29,22 +29,22 @@ internal static class FirecloudCommands
             Since = RespInfo.Version,
             Keys = KeyPositions.One,
             Summary =
-                "Sets the value if the key's version is this one (`none`: if it is absent). The new version, or null where it is another. "
-                + "Harmless to repeat after UNKNOWN: no version is met twice.",
+                "Sets the value only if the key has the given version, where `none` means that the key must not exist. Returns the new version, or null if the version does not match. "
+                + "The command is safe to retry after UNKNOWN, because versions are never reused.",
             Plan = CompareAndSet,
         },
         new("FIRECLOUD.STATUS", 1, CommandFlags.None)
         {
             Group = Group,
             Since = RespInfo.Version,
-            Summary = "This node's status as JSON: docs/reference.md, Status.",
+            Summary = "Returns the status of this node as JSON. The fields are described under Status in docs/reference.md.",
             Run = call => StatusAsync(call, WriteJson),
         },
         new("FIRECLOUD.NODES", 1, CommandFlags.None)
         {
             Group = Group,
             Since = RespInfo.Version,
-            Summary = "Every member as this node sees it: node, address, votes, master, reachable, voting, full, route.",
+            Summary = "Returns this node's view of every cluster member, with the fields node, address, votes, master, reachable, voting, full and route.",
             Run = call => StatusAsync(call, WriteNodes),
         },
         MemberCommand.Spec,
@@ -72,7 +72,7 @@ internal static class FirecloudCommands
         {
             return writer =>
                 writer.Error(
-                    $"ERR '{RespErrors.Shown(call[2])}' is not a version; give one that FIRECLOUD.GET answered, or none for an absent key."
+                    $"ERR '{RespErrors.Shown(call[2])}' is not a valid version. Use a version returned by FIRECLOUD.GET, or 'none' for a key that does not exist."
                 );
         }
         var swap = call.Submit(call[1], Operation.CompareAndSet(version, call[3]));
@@ -98,7 +98,7 @@ internal static class FirecloudCommands
         {
             return writer =>
                 writer.Error(
-                    $"TIMEDOUT {call.Spec.Name}: the node did not say its status within {Patience.TotalSeconds:0} s. Try again."
+                    $"TIMEDOUT {call.Spec.Name}: the node did not report its status within {Patience.TotalSeconds:0} s. Retry the command."
                 );
         }
     }

@@ -1,20 +1,24 @@
 namespace Firecloud.Host.Resp;
 
 /// <summary>
-/// Patterns of KEYS, SCAN and CONFIG GET: * any bytes, ? one byte, [a-c] or [^a-c] one of them, \ takes the next byte as it is.
+/// Matches the glob patterns of KEYS, SCAN and CONFIG GET. The wildcard * matches any sequence of bytes, ? matches one byte,
+/// [a-c] and [^a-c] match one byte inside or outside a set, and a backslash escapes the next byte.
 /// </summary>
 internal static class Glob
 {
     /// <summary>
-    /// Matches in time of at most pattern times text: a star never tries again what stars before it have decided.
+    /// Returns true if the text matches the pattern. The running time is bounded by the pattern length times the text length,
+    /// because the matcher backtracks only to the most recent asterisk.
     /// </summary>
-    /// <param name="pattern">The pattern.</param>
-    /// <param name="text">What may match.</param>
-    /// <param name="ignoreCase">A is a.</param>
+    /// <param name="pattern">The glob pattern.</param>
+    /// <param name="text">The bytes to match against the pattern.</param>
+    /// <param name="ignoreCase">True to ignore the case of ASCII letters.</param>
     public static bool Matches(ReadOnlySpan<byte> pattern, ReadOnlySpan<byte> text, bool ignoreCase = false)
     {
         var (at, place) = (0, 0);
-        var (star, from) = (-1, 0); // behind the last star, and where its text ends
+        // The backtracking point: the pattern position after the last asterisk, and the end of the text that the asterisk has
+        // consumed.
+        var (star, from) = (-1, 0);
         while (place < text.Length)
         {
             if (at < pattern.Length && pattern[at] == '*')
@@ -35,7 +39,7 @@ internal static class Glob
         return pattern[at..].IndexOfAnyExcept((byte)'*') < 0;
     }
 
-    // One byte against what is at the pattern's place; moves behind it.
+    // Matches one byte against the pattern element at the given position, and advances the position past that element.
     private static bool One(ReadOnlySpan<byte> pattern, ref int at, byte value, bool ignoreCase)
     {
         switch (pattern[at])
@@ -52,7 +56,7 @@ internal static class Glob
         return Fold(pattern[at++], ignoreCase) == Fold(value, ignoreCase);
     }
 
-    // A class that is not closed ends with the pattern.
+    // Matches one byte against a character class. An unterminated class extends to the end of the pattern.
     private static bool Class(ReadOnlySpan<byte> pattern, ref int at, byte value, bool ignoreCase)
     {
         at++;

@@ -1,16 +1,18 @@
-// HashCommands.cs - hashes: fields with values under one key. A hash is one value (HashValue): changed field by field by the
-// key's owner, read as a whole.
 using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>HSET, HGET and their kin.</summary>
+/// <summary>
+/// Implements the Redis hash commands, such as HSET and HGET. A hash is stored as a single value (see <see cref="HashValue"/>).
+/// The key's owner applies field updates, and reads fetch the entire hash.
+/// </summary>
 internal static class HashCommands
 {
     private const string Group = "hash";
     private const CommandFlags Write = CommandFlags.Write | CommandFlags.Fast;
-    private const long MostCompared = 64 << 20; // bytes of a pattern times those of a hash
-    private const string Sorted = "Fields come in the order of their names, byte by byte.";
+    // The maximum cost of an HSCAN, measured as the pattern length times the hash size in bytes.
+    private const long MostCompared = 64 << 20;
+    private const string Sorted = "Fields are returned in bytewise order of their names.";
 
     public static readonly CommandSpec[] All =
     [
@@ -20,10 +22,10 @@ internal static class HashCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "Sets fields; how many are new.",
+            Summary = "Sets one or more fields of a hash and returns the number of fields that were added.",
             Differs =
-                "The whole hash is one value: it can't be longer than the longest one (`limits.value`, 1 MiB by default), with 8 bytes more for each "
-                + "field, and each change writes it whole. For much data take keys of their own.",
+                "A hash is stored as a single value, so its total size, including 8 bytes of overhead per field, is limited by `limits.value` (1 MiB by default). "
+                + "Every change rewrites the entire hash. Use separate keys for large amounts of data.",
             Plan = call => Set(call, (writer, request) => writer.Integer(request.Result.Number)),
         },
         new("HMSET", -4, Write)
@@ -32,7 +34,7 @@ internal static class HashCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "The same, and answers OK.",
+            Summary = "Sets one or more fields of a hash like HSET, but returns OK.",
             Plan = call => Set(call, (writer, _) => writer.Ok()),
         },
         new("HSETNX", 4, Write)
@@ -41,7 +43,7 @@ internal static class HashCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "Sets a field where there is none of its name: 1, else 0.",
+            Summary = "Sets a field only if it does not exist. Returns 1 if the field was set, and 0 otherwise.",
             Plan = call =>
                 Change(call, UpdateChange.HashSetAbsent, [(call[2], call[3])], (writer, request) => writer.Flag(request.Applied)),
         },
@@ -51,7 +53,7 @@ internal static class HashCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "Removes fields, and with the last one the key; how many there were.",
+            Summary = "Removes fields from a hash and returns the number of removed fields. Removing the last field deletes the key.",
             Plan = call =>
                 Change(
                     call,
@@ -66,7 +68,7 @@ internal static class HashCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "Adds a whole number to a field; an absent one counts as 0. The sum.",
+            Summary = "Increments a field by an integer and returns the result. A missing field is treated as 0.",
             Plan = Add,
         },
         new("HINCRBYFLOAT", 4, Write)
@@ -75,11 +77,11 @@ internal static class HashCommands
             Group = Group,
             Since = "2.6.0",
             Keys = KeyPositions.One,
-            Summary = "Adds a decimal number to a field; an absent one counts as 0. The sum.",
-            Differs = "Decimal numbers are added exactly, as INCRBYFLOAT does.",
+            Summary = "Increments a field by a decimal number and returns the result. A missing field is treated as 0.",
+            Differs = "Firecloud uses exact decimal arithmetic, as in INCRBYFLOAT.",
             Plan = AddFloat,
         },
-        Ask("HGET", 3, "key field", "2.0.0", "A field's value, or null.", null, (writer, hash, call) =>
+        Ask("HGET", 3, "key field", "2.0.0", "Returns the value of a field, or null if the field does not exist.", null, (writer, hash, call) =>
         {
             var fields = new HashFields(hash);
             if (fields.Find(call[2]))
@@ -87,8 +89,8 @@ internal static class HashCommands
             else
                 writer.Null();
         }),
-        Ask("HMGET", -3, "key field [field …]", "2.0.0", "The values of fields, null for each that is absent.", null, Several),
-        Ask("HGETALL", 2, "key", "2.0.0", "All fields with their values.", Sorted, (writer, hash, _) =>
+        Ask("HMGET", -3, "key field [field …]", "2.0.0", "Returns the values of the given fields, with null for each field that does not exist.", null, Several),
+        Ask("HGETALL", 2, "key", "2.0.0", "Returns all fields of a hash and their values.", Sorted, (writer, hash, _) =>
         {
             writer.Map(Count(hash));
             for (var fields = new HashFields(hash); fields.Next(); )
@@ -97,25 +99,25 @@ internal static class HashCommands
                 writer.Bulk(fields.Value);
             }
         }),
-        Ask("HKEYS", 2, "key", "2.0.0", "The names of all fields.", Sorted, (writer, hash, _) =>
+        Ask("HKEYS", 2, "key", "2.0.0", "Returns the names of all fields of a hash.", Sorted, (writer, hash, _) =>
         {
             writer.Array(Count(hash));
             for (var fields = new HashFields(hash); fields.Next(); )
                 writer.Bulk(fields.Name);
         }),
-        Ask("HVALS", 2, "key", "2.0.0", "The values of all fields.", Sorted, (writer, hash, _) =>
+        Ask("HVALS", 2, "key", "2.0.0", "Returns the values of all fields of a hash.", Sorted, (writer, hash, _) =>
         {
             writer.Array(Count(hash));
             for (var fields = new HashFields(hash); fields.Next(); )
                 writer.Bulk(fields.Value);
         }),
-        Ask("HLEN", 2, "key", "2.0.0", "How many fields there are.", null, (writer, hash, _) => writer.Integer(Count(hash))),
-        Ask("HEXISTS", 3, "key field", "2.0.0", "1 where there is such a field, else 0.", null, (writer, hash, call) =>
+        Ask("HLEN", 2, "key", "2.0.0", "Returns the number of fields in a hash.", null, (writer, hash, _) => writer.Integer(Count(hash))),
+        Ask("HEXISTS", 3, "key field", "2.0.0", "Returns 1 if the field exists, and 0 otherwise.", null, (writer, hash, call) =>
         {
             var fields = new HashFields(hash);
             writer.Flag(fields.Find(call[2]));
         }),
-        Ask("HSTRLEN", 3, "key field", "3.2.0", "The length of a field's value; 0 for none.", null, (writer, hash, call) =>
+        Ask("HSTRLEN", 3, "key field", "3.2.0", "Returns the length of a field's value in bytes, or 0 if the field does not exist.", null, (writer, hash, call) =>
         {
             var fields = new HashFields(hash);
             writer.Integer(fields.Find(call[2]) ? fields.Value.Length : 0);
@@ -126,8 +128,8 @@ internal static class HashCommands
             Group = Group,
             Since = "2.8.0",
             Keys = KeyPositions.One,
-            Summary = "Fields with their values. All come at once: the cursor that it answers is 0.",
-            Differs = Sorted + " Redis has NOVALUES since 7.4.",
+            Summary = "Returns the fields of a hash and their values. One call returns all matching fields, so the returned cursor is always 0.",
+            Differs = Sorted + " NOVALUES requires Redis 7.4 or later.",
             Plan = Scan,
         },
     ];
@@ -239,14 +241,16 @@ internal static class HashCommands
     {
         var (found, bytes) = (new byte[]?[call.Count], 0L);
         var fields = new HashFields(hash);
-        // In the hash's own order one pass finds them all. One that is asked for twice is copied once.
+        // Looking up the fields in the hash's sort order finds all of them in one pass. A field that is requested twice is copied
+        // only once.
         var before = 0;
         foreach (var i in Enumerable.Range(2, call.Count - 2).OrderBy(i => call[i], HashValue.ByName))
         {
-            // The answers of EXEC are bounded by the values that its commands read.
+            // Reject duplicate fields in a transaction, because EXEC limits its response size by the size of the values that its
+            // commands read.
             if (call.Collected is not null && before > 0 && call[before].AsSpan().SequenceEqual(call[i]))
             {
-                writer.Error("ERR HMGET names a field twice, which it can't in a transaction.");
+                writer.Error("ERR HMGET cannot request the same field twice inside a transaction.");
                 return;
             }
             found[i] =
@@ -259,7 +263,7 @@ internal static class HashCommands
         var most = call.Server.Settings.MaxOutputBytes;
         if (bytes > most)
         {
-            writer.Error($"ERR HMGET finds {bytes} bytes; at most {most} are answered (firecloud.resp.max-output).");
+            writer.Error($"ERR HMGET would return {bytes} bytes, but the limit is {most} (firecloud.resp.max-output).");
             return;
         }
         writer.Array(call.Count - 2);
@@ -296,10 +300,10 @@ internal static class HashCommands
         }
         return Read(call, (writer, hash, _) =>
         {
-            // Each field is compared with the pattern, which costs as much as both are long.
+            // Limit the cost of matching, which grows with the product of the pattern length and the hash size.
             if ((long)(pattern?.Length ?? 0) * hash.Length > MostCompared)
             {
-                writer.Error($"ERR A pattern of {pattern!.Length} bytes is too long for a hash of {hash.Length}.");
+                writer.Error($"ERR A pattern of {pattern!.Length} bytes is too long to match against a hash of {hash.Length} bytes. Use a shorter pattern.");
                 return;
             }
             var count = 0;

@@ -2,17 +2,18 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Commands about keys, whatever their value.</summary>
+/// <summary>Implements the generic Redis key commands, such as DEL and EXISTS, which work on values of any type.</summary>
 internal static class KeyCommands
 {
     private const string Group = "generic";
-    private const string EachByItself = "Each key by itself, at moments of their own between call and answer.";
+    private const string EachByItself = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
     private const CommandFlags Fast = CommandFlags.Fast;
 
-    // Says whether there was a value, and brings none: many large ones would be more than is kept for one client.
+    // This delete reports whether the key existed without returning its value, because many large values could exceed the
+    // client's memory limit.
     private static readonly Operation DeletePresent = Operation.Of(new Update { Change = UpdateChange.Delete });
 
     public static readonly CommandSpec[] All =
@@ -22,8 +23,8 @@ internal static class KeyCommands
             Syntax = "key [key …]",
             Group = Group,
             Keys = KeyPositions.All,
-            Summary = "Removes keys; how many there were.",
-            Atomicity = EachByItself + " When only some are done the answer is PARTIAL or UNKNOWN.",
+            Summary = "Deletes the given keys and returns the number of keys that existed.",
+            Atomicity = EachByItself + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
             Plan = Delete,
         },
         new("UNLINK", -2, Write | Fast)
@@ -32,8 +33,8 @@ internal static class KeyCommands
             Group = Group,
             Since = "4.0.0",
             Keys = KeyPositions.All,
-            Summary = "The same as DEL.",
-            Atomicity = EachByItself + " When only some are done the answer is PARTIAL or UNKNOWN.",
+            Summary = "Deletes the given keys. This command is an alias of DEL.",
+            Atomicity = EachByItself + " If only some of the deletions succeed, the command returns PARTIAL or UNKNOWN.",
             Plan = Delete,
         },
         new("DELIFEQ", 3, Write | Fast)
@@ -42,8 +43,8 @@ internal static class KeyCommands
             Group = Group,
             Since = "9.0.0",
             Keys = KeyPositions.One,
-            Summary = "Removes the key if its value is this one: 1, else 0.",
-            Differs = "Valkey's; Redis 7 does not know it.",
+            Summary = "Deletes a key only if it has the given value. Returns 1 if the key was deleted, and 0 otherwise.",
+            Differs = "This command comes from Valkey and does not exist in Redis 7.",
             Plan = call => StringCommands.Flag(call.Submit(call[1], Operation.CompareAndSet(call[2], null))),
         },
         new("DELEX", -2, Write | Fast)
@@ -52,8 +53,8 @@ internal static class KeyCommands
             Group = Group,
             Since = "8.4.0",
             Keys = KeyPositions.One,
-            Summary = "Removes the key, if its value or its digest is this one or another one: 1, else 0.",
-            Differs = "Redis has it since 8.4.",
+            Summary = "Deletes a key if its value or digest equals (IFEQ, IFDEQ) or differs from (IFNE, IFDNE) the argument. Returns 1 if the key was deleted, and 0 otherwise.",
+            Differs = "This command requires Redis 8.4 or later.",
             Plan = DeleteIf,
         },
         new("EXISTS", -2, Read | Fast)
@@ -61,7 +62,7 @@ internal static class KeyCommands
             Syntax = "key [key …]",
             Group = Group,
             Keys = KeyPositions.All,
-            Summary = "How many of the keys are there; one named twice counts twice.",
+            Summary = "Returns how many of the given keys exist. A key that is listed twice is counted twice.",
             Atomicity = EachByItself,
             Plan = Count,
         },
@@ -71,7 +72,7 @@ internal static class KeyCommands
             Group = Group,
             Since = "3.2.1",
             Keys = KeyPositions.All,
-            Summary = "The same as EXISTS: nothing is evicted here.",
+            Summary = "Returns how many of the given keys exist, like EXISTS. It has no other effect, because Firecloud never evicts keys.",
             Atomicity = EachByItself,
             Plan = Count,
         },
@@ -80,7 +81,7 @@ internal static class KeyCommands
             Syntax = "key",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "string, hash, or none.",
+            Summary = "Returns the type of a key's value: `string`, `hash`, or `none` if the key does not exist.",
             Plan = Type,
         },
         new("RENAME", 3, Write)
@@ -88,9 +89,9 @@ internal static class KeyCommands
             Syntax = "key newkey",
             Group = Group,
             Keys = new KeyPositions(1, 2, 1),
-            Summary = "Refused, but where both keys are the same: then OK if it is there.",
-            Atomicity = "It changes nothing.",
-            Differs = "Two keys can't change at one moment. Instead: COPY, then DEL.",
+            Summary = "Supported only if both names are the same, in which case it returns OK if the key exists. Any other rename is refused.",
+            Atomicity = "The command never modifies a key.",
+            Differs = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
             Plan = call => RenameToItself(call, writer => writer.Ok()),
         },
         new("RENAMENX", 3, Write | Fast)
@@ -98,9 +99,9 @@ internal static class KeyCommands
             Syntax = "key newkey",
             Group = Group,
             Keys = new KeyPositions(1, 2, 1),
-            Summary = "Refused, but where both keys are the same: then 0 if it is there.",
-            Atomicity = "It changes nothing.",
-            Differs = "Two keys can't change at one moment. Instead: COPY, then DEL.",
+            Summary = "Supported only if both names are the same, in which case it returns 0 if the key exists. Any other rename is refused.",
+            Atomicity = "The command never modifies a key.",
+            Differs = "Firecloud cannot change two keys atomically. Use COPY followed by DEL instead.",
             Plan = call => RenameToItself(call, writer => writer.Flag(false)),
         },
         new("COPY", -3, Write)
@@ -110,9 +111,9 @@ internal static class KeyCommands
             Since = "6.2.0",
             Keys = new KeyPositions(1, 2, 1),
             Summary =
-                "Copies a value, and when it expires, to another key: 1, or 0 when there is none, or the other is there and REPLACE is not said.",
-            Atomicity = "Two steps: a get of the one, then a conditional put of the other.",
-            Differs = "At Redis both happen at one moment. There is one database.",
+                "Copies a value and its expiration to another key. Returns 1 on success, and 0 if the source does not exist, or if the destination exists and REPLACE is not given.",
+            Atomicity = "Not atomic. The command reads the source and then writes the destination in a second step.",
+            Differs = "In Redis, the copy is atomic. Firecloud has only database 0.",
             Run = CopyAsync,
         },
     ];
@@ -184,7 +185,7 @@ internal static class KeyCommands
     {
         if (!call[1].AsSpan().SequenceEqual(call[2]))
             return Fail(
-                $"ERR {call.Spec.Name} of one key to another changes two keys, and Firecloud changes one at a time. Instead: COPY, then DEL."
+                $"ERR {call.Spec.Name} to a different key is not supported, because Firecloud cannot change two keys atomically. Use COPY followed by DEL instead."
             );
         var get = call.Submit(call[1], Operation.Get);
         return writer =>

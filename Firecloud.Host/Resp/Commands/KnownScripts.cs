@@ -1,26 +1,36 @@
-// KnownScripts.cs - the few scripts that lock libraries send, and the operation that each of them means. No code runs in the
-// server. A script is known by its text without spaces and line ends, whichever quotes it has; by its SHA-1 once a client has
-// sent it, or where a library asks for it before it sends the text.
+// Firecloud does not execute Lua. Instead, it recognizes the few scripts that common lock libraries send and maps each of them to
+// an equivalent operation. A script is matched by its text, ignoring whitespace, semicolons and the style of quotes. After a
+// client has sent the text, the script can also be invoked by its SHA-1 hash.
 using System.Collections.Concurrent;
 using System.Security.Cryptography;
 using System.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>What a script of one key does: its value is a lock's holder, the first argument.</summary>
+/// <summary>
+/// The operation that a recognized Lua script performs on a lock key. The script's first argument identifies the lock holder.
+/// </summary>
 internal enum KnownScript
 {
-    /// <summary>Removes the key if its value is the first argument: 1, else 0.</summary>
+    /// <summary>
+    /// Deletes the key if its value equals the first argument. The script returns 1 if the key was deleted, and 0 otherwise.
+    /// </summary>
     DeleteIfEqual,
 
-    /// <summary>Lets it expire in so many milliseconds, the second argument, if its value is the first: 1, else 0.</summary>
+    /// <summary>
+    /// Sets the key's time to live to the second argument, in milliseconds, if its value equals the first argument. The script
+    /// returns 1 on success, and 0 otherwise.
+    /// </summary>
     ExpireIfEqual,
 
-    /// <summary>The same; sets it where it is absent. Where another value is there: -1.</summary>
+    /// <summary>
+    /// Acts like <see cref="ExpireIfEqual"/>, but creates the key if it does not exist. The script returns -1 if the key has a
+    /// different value.
+    /// </summary>
     ExpireOrSet,
 }
 
-/// <summary>Finds them.</summary>
+/// <summary>Recognizes the supported Lua scripts by their text or SHA-1 hash.</summary>
 internal static class KnownScripts
 {
     private const int MostRemembered = 1024;
@@ -29,17 +39,17 @@ internal static class KnownScripts
 
     private static readonly Dictionary<string, KnownScript> ByText = new()
     {
-        // redis.io's pattern; RedLock.net
+        // The lock pattern documented on redis.io, which RedLock.net also uses.
         [$"if{Get}==ARGV[1]thenreturnredis.call('del',KEYS[1])elsereturn0end"] = KnownScript.DeleteIfEqual,
         [$"if{Get}==ARGV[1]thenreturnredis.call('pexpire',KEYS[1],ARGV[2])elsereturn0end"] = KnownScript.ExpireIfEqual,
-        // DistributedLock.Redis
+        // The release and renewal scripts of DistributedLock.Redis.
         [$"if{Get}==ARGV[1]thenreturnredis.call('del',KEYS[1])endreturn0"] = KnownScript.DeleteIfEqual,
         [$"if{Get}==ARGV[1]thenreturnredis.call('pexpire',KEYS[1],ARGV[2])endreturn0"] = KnownScript.ExpireIfEqual,
-        // redis-py
+        // The release and renewal scripts of redis-py.
         [$"localtoken={Get}ifnottokenortoken~=ARGV[1]thenreturn0endredis.call('del',KEYS[1])return1"] = KnownScript.DeleteIfEqual,
         [$"localtoken={Get}ifnottokenortoken~=ARGV[1]thenreturn0endredis.call('pexpire',KEYS[1],ARGV[2])return1"] =
             KnownScript.ExpireIfEqual,
-        // RedLock.net
+        // The lock extension script of RedLock.net.
         [
             $"localcurrentVal={Get}if(currentVal==false)thenreturnredis.call('set',KEYS[1],ARGV[1],'PX',ARGV[2])and1or0"
                 + "elseif(currentVal==ARGV[1])thenreturnredis.call('pexpire',KEYS[1],ARGV[2])elsereturn-1end"
@@ -48,24 +58,29 @@ internal static class KnownScripts
 
     private static readonly ConcurrentDictionary<string, KnownScript> ByHash = new(StringComparer.OrdinalIgnoreCase);
 
-    /// <summary>A script, or null.</summary>
-    /// <param name="text">As a client sent it. It is remembered.</param>
+    /// <summary>
+    /// Recognizes a script by its text and caches its SHA-1 hash for EVALSHA. Returns null if the script is not supported.
+    /// </summary>
+    /// <param name="text">The script text, exactly as the client sent it.</param>
     public static (KnownScript Script, string Hash)? Find(byte[] text)
     {
         if (text.Length > LongestText || !ByText.TryGetValue(Plain(text), out var script))
             return null;
         var hash = HashOf(text);
-        // Whoever sends ever new spaces harms nobody: a client whose script is forgotten sends its text again.
+        // A client could fill the cache with whitespace variants. Clearing the cache is safe, because a client resends the text
+        // after a NOSCRIPT error.
         if (ByHash.Count >= MostRemembered)
             ByHash.Clear();
         ByHash[hash] = script;
         return (script, hash);
     }
 
-    /// <summary>A script by its SHA-1 in hexadecimal, or null where its text has not come yet.</summary>
+    /// <summary>
+    /// Returns the script with the given hexadecimal SHA-1 hash, or null if this node has not cached the script.
+    /// </summary>
     public static KnownScript? FindHash(string hash) => ByHash.TryGetValue(hash, out var script) ? script : null;
 
-    // Redis names scripts so; nothing is kept safe by it.
+    // The Redis protocol identifies scripts by SHA-1. The hash is not used for security.
     private static string HashOf(byte[] text) =>
 #pragma warning disable CA5350
         Convert.ToHexStringLower(SHA1.HashData(text));

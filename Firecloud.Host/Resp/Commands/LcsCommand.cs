@@ -1,12 +1,14 @@
-// LcsCommand.cs - the longest text that two values have in common, with gaps, by dynamic programming (Wagner and Fischer, 1974).
 using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>LCS.</summary>
+/// <summary>
+/// Implements the Redis LCS command, which finds the longest common subsequence of two values by dynamic programming (Wagner and
+/// Fischer, 1974).
+/// </summary>
 internal static class LcsCommand
 {
-    /// <summary>The work, and the memory: the product of both lengths.</summary>
+    /// <summary>The maximum product of the two value lengths, which bounds both CPU time and memory.</summary>
     private const long MostCells = 1024 * 1024;
 
     public static readonly CommandSpec[] All =
@@ -17,9 +19,9 @@ internal static class LcsCommand
             Group = "string",
             Since = "7.0.0",
             Keys = new KeyPositions(1, 2, 1),
-            Summary = "The longest common subsequence of two values, or its length (LEN), or where its parts are (IDX).",
-            Atomicity = "Each value by itself, at moments of their own between call and answer.",
-            Differs = $"The product of both lengths is at most {MostCells}: longer values are compared in the client.",
+            Summary = "Returns the longest common subsequence of two values, its length (LEN), or the positions of the matches (IDX).",
+            Atomicity = "Atomic per key only. Each value is read independently at some point between the request and the response.",
+            Differs = $"The product of the two value lengths must not exceed {MostCells}. Compare longer values in the client.",
             Plan = Plan,
         },
     ];
@@ -59,7 +61,7 @@ internal static class LcsCommand
             if ((long)a.Length * b.Length > MostCells)
             {
                 writer.Error(
-                    $"ERR LCS compares values whose lengths have a product of at most {MostCells}; these have {a.Length} and {b.Length} bytes."
+                    $"ERR LCS cannot compare values of {a.Length} and {b.Length} bytes, because the product of their lengths must not exceed {MostCells}."
                 );
                 return;
             }
@@ -95,7 +97,10 @@ internal static class LcsCommand
         writer.Integer(length);
     }
 
-    /// <returns>At [i, j]: how long the longest one is of the first i bytes and the first j.</returns>
+    /// <returns>
+    /// A table whose element [i, j] is the length of the longest common subsequence of the first i bytes of a and the first j
+    /// bytes of b.
+    /// </returns>
     private static int[,] Lengths(byte[] a, byte[] b)
     {
         var lengths = new int[a.Length + 1, b.Length + 1];
@@ -109,7 +114,8 @@ internal static class LcsCommand
         return lengths;
     }
 
-    // From the ends back. Of several longest ones it is Redis' choice: where both ways are as good, the second value gives way.
+    // Backtracks from the ends of both values to collect the matching ranges. A tie is resolved by stepping back in the second
+    // value, so that the result is the same as in Redis.
     private static List<(int A, int B, int Length)> Parts(byte[] a, byte[] b, int[,] lengths)
     {
         var parts = new List<(int A, int B, int Length)>();

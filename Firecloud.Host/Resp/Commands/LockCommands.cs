@@ -1,13 +1,14 @@
-// LockCommands.cs - locks that end by themselves. A lock is a plain key whose value names its holder and which expires.
+// A lock is an ordinary key with an expiration, and its value identifies the holder.
 //
-// TOKEN    the version of the write that took or renewed the lock, as text whose order is that of versions. Versions of a key
-//          only grow, across its deletion and expiry too, so whoever takes the lock later has a higher token. Half of a version
-//          is a random number (the boot of a ballot) that is needed to tell two lives of a node apart: no 64 bits would do.
+// The fencing token is the version of the write that acquired or renewed the lock, encoded as text that sorts in version order.
+// The versions of a key always increase, even across deletion and expiration, so a later holder always has a higher token. The
+// token does not fit in 64 bits, because half of a version is the ballot's random boot ID, which distinguishes the incarnations
+// of a node.
 using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>FIRECLOUD.LOCK, RENEW and UNLOCK.</summary>
+/// <summary>Implements the lock commands FIRECLOUD.LOCK, FIRECLOUD.RENEW and FIRECLOUD.UNLOCK.</summary>
 internal static class LockCommands
 {
     private const CommandFlags Flags = CommandFlags.Write | CommandFlags.Fast;
@@ -18,18 +19,18 @@ internal static class LockCommands
             "FIRECLOUD.LOCK",
             4,
             "key holder milliseconds",
-            "Takes the lock for so long if nobody has it, in the name of this holder: a fencing token, or null where somebody has it (the same holder, too).",
+            "Acquires a lock for the given holder and duration. Returns a fencing token, or null if the lock is already held, even by the same holder.",
             call => Lock(call, LockOperations.Take(call[2]))
         ),
         Row(
             "FIRECLOUD.RENEW",
             4,
             "key holder milliseconds",
-            "Lets the lock last so long from now, if this holder has it: a new token, higher than the one before; null where it has not. "
-                + "After UNKNOWN it tells whether the lock was taken.",
+            "Extends a lock to the given duration from now, if the given holder owns it. Returns a new, higher fencing token, or null if the holder does not own the lock. "
+                + "Use this command after an UNKNOWN error to find out whether the lock was acquired.",
             call => Lock(call, LockOperations.Renew(call[2]))
         ),
-        Row("FIRECLOUD.UNLOCK", 3, "key holder", "Gives the lock back, if this holder has it: 1, else 0.", call =>
+        Row("FIRECLOUD.UNLOCK", 3, "key holder", "Releases a lock if the given holder owns it. Returns 1 if the lock was released, and 0 otherwise.", call =>
             StringCommands.Flag(call.Submit(call[1], LockOperations.Release(call[2])))
         ),
     ];

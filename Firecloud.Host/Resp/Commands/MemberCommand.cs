@@ -3,7 +3,10 @@ using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>FIRECLOUD.MEMBER: as firecloud member, for administrators (docs/operations.md).</summary>
+/// <summary>
+/// Implements the admin command FIRECLOUD.MEMBER, which is equivalent to the <c>firecloud member</c> CLI command (see
+/// docs/operations.md).
+/// </summary>
 internal static class MemberCommand
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(10);
@@ -14,7 +17,7 @@ internal static class MemberCommand
         Group = "firecloud",
         Since = RespInfo.Version,
         Summary =
-            "Changes the members while the cluster works. Answers the steps when that is decided; FIRECLOUD.STATUS tells under `change` how far it has come.",
+            "Changes the cluster membership while the cluster keeps serving requests. Returns the planned steps once the change is committed. The `change` field of FIRECLOUD.STATUS reports the progress.",
         Run = RunAsync,
     };
 
@@ -24,7 +27,7 @@ internal static class MemberCommand
         {
             return writer =>
                 writer.Error(
-                    $"ERR FIRECLOUD.MEMBER takes {Spec.Syntax}, each old, new and to as host:port, votes from 0 to 100."
+                    $"ERR Invalid arguments for FIRECLOUD.MEMBER. Expected {Spec.Syntax}, where 'old', 'new' and 'to' are host:port addresses and 'votes' is from 0 to 100."
                 );
         }
         try
@@ -40,7 +43,7 @@ internal static class MemberCommand
         }
         catch (AskTimeoutException)
         {
-            return writer => writer.Error("UNKNOWN No answer came in time; FIRECLOUD.NODES tells who the members are.");
+            return writer => writer.Error("UNKNOWN The membership command timed out and may still take effect. Use FIRECLOUD.NODES to check the current members.");
         }
     }
 

@@ -2,7 +2,7 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>OBJECT: what tools ask about a key.</summary>
+/// <summary>Implements the Redis OBJECT command, which Redis tools use to inspect keys.</summary>
 internal static class ObjectCommand
 {
     private const int LongestEmbedded = 44;
@@ -19,8 +19,8 @@ internal static class ObjectCommand
             Keys = new KeyPositions(2, 2, 1),
             Subcommands = ["ENCODING", "FREQ", "IDLETIME", "REFCOUNT"],
             Summary =
-                "The encoding that Redis would choose for the value; an idle time of 0, as nothing is evicted here; null without a value.",
-            Differs = "All values are kept as bytes here. What once was changed in part (APPEND, SETRANGE) stays raw at Redis.",
+                "Inspects a key. ENCODING returns the encoding that Redis would use for the value. IDLETIME always returns 0, because Firecloud never evicts keys. Returns null if the key does not exist.",
+            Differs = "Firecloud stores every value as plain bytes and derives the encoding from the current value. Redis keeps reporting `raw` after APPEND or SETRANGE.",
             Plan = Tell,
         },
     ];

@@ -2,7 +2,7 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Commands about a part of a value.</summary>
+/// <summary>Implements the Redis commands that read or modify part of a string value, such as APPEND and GETRANGE.</summary>
 internal static class PartCommands
 {
     private const string Group = "string";
@@ -17,7 +17,7 @@ internal static class PartCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "Adds to the end of the value, an absent one counts as empty; the length it has then.",
+            Summary = "Appends bytes to a value and returns the new length. A missing key is treated as an empty value.",
             Plan = call => Length(call, call.Submit(call[1], Operation.Of(AtTheEnd, call[2]))),
         },
         new("SETRANGE", 4, CommandFlags.Write)
@@ -27,9 +27,9 @@ internal static class PartCommands
             Since = "2.2.0",
             Keys = KeyPositions.One,
             Summary =
-                "Overwrites a part of the value, with zero bytes before it where the value is shorter; the length it has then.",
+                "Overwrites part of a value, starting at an offset, and returns the new length. A value that is too short is padded with zero bytes.",
             Differs =
-                "What would be longer than the longest value (`limits.value`, 1 MiB by default) is refused; at Redis that is 512 MiB.",
+                "The command fails if the result would exceed the maximum value size (`limits.value`, 1 MiB by default). The limit in Redis is 512 MiB.",
             Plan = SetRange,
         },
         new("STRLEN", 2, CommandFlags.ReadOnly | CommandFlags.Fast)
@@ -38,7 +38,7 @@ internal static class PartCommands
             Group = Group,
             Since = "2.2.0",
             Keys = KeyPositions.One,
-            Summary = "The value's length in bytes; 0 for none.",
+            Summary = "Returns the length of a value in bytes, or 0 if the key does not exist.",
             Plan = call => LengthOf(call.Submit(call[1], Operation.Get)),
         },
         new("GETRANGE", 4, CommandFlags.ReadOnly)
@@ -47,7 +47,7 @@ internal static class PartCommands
             Group = Group,
             Since = "2.4.0",
             Keys = KeyPositions.One,
-            Summary = "Part of the value, both ends included; negative from its end. The whole value is read.",
+            Summary = "Returns the bytes of a value between two inclusive offsets. Negative offsets count from the end. The node reads the entire value internally.",
             Plan = GetRange,
         },
         new("SUBSTR", 4, CommandFlags.ReadOnly)
@@ -55,7 +55,7 @@ internal static class PartCommands
             Syntax = "key start end",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "GETRANGE by its old name.",
+            Summary = "Returns part of a value. This command is the former name of GETRANGE.",
             Plan = GetRange,
         },
     ];
@@ -66,7 +66,7 @@ internal static class PartCommands
             return Fail(RespErrors.NotAnInteger);
         if (offset < 0)
             return Fail("ERR offset is out of range");
-        // Nothing to write: what is there stays, and its length is the answer.
+        // An empty argument leaves the value unchanged, so the command only returns the current length.
         if (call[3].Length == 0)
             return LengthOf(call.Submit(call[1], Operation.Get));
         if (offset > int.MaxValue)
@@ -109,11 +109,14 @@ internal static class PartCommands
         };
     }
 
-    /// <summary>What two places name, as commands have them: both are included, and negative ones count from the end.</summary>
-    /// <param name="start">The first; moved into the value.</param>
-    /// <param name="end">The last; moved into the value.</param>
-    /// <param name="length">The value's.</param>
-    /// <returns>An empty range where they name nothing.</returns>
+    /// <summary>
+    /// Converts Redis-style start and end offsets to a range. Both offsets are inclusive, and negative offsets count from the
+    /// end.
+    /// </summary>
+    /// <param name="start">The first offset, which is clamped to the start of the value.</param>
+    /// <param name="end">The last offset, which is clamped to the end of the value.</param>
+    /// <param name="length">The length of the value, in the same unit as the offsets.</param>
+    /// <returns>The selected range, which is empty if the offsets select nothing.</returns>
     public static Range Within(long start, long end, int length)
     {
         if (start < 0 && end < 0 && start > end)

@@ -1,17 +1,18 @@
-// PushCommands.cs - commands after which a client is told of changes: CLIENT TRACKING, SUBSCRIBE and its kin, FIRECLOUD.WATCH.
 using System.Text;
 using System.Text.Unicode;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>What a client wants to be told.</summary>
+/// <summary>
+/// Implements the commands that subscribe a client to key changes: CLIENT TRACKING, the SUBSCRIBE family and FIRECLOUD.WATCH.
+/// </summary>
 internal static class PushCommands
 {
     public const string KeySpace = "__keyspace@0__:";
     public const string KeyEvent = "__keyevent@0__:";
     private const string Differs =
         "The only channels are __keyspace@0__:KEY, __keyevent@0__:set and __keyevent@0__:del, and they are always enabled. Rapid changes of a key may be merged "
-        + "into one message, and an expiry is a del. If changes may have been missed, the node closes the connection.";
+        + "into one message, and an expiration is reported as `del`. If changes may have been missed, the node closes the connection.";
     private const string NoPermission = "NOPERM This user may not access any of the keys that the subscription covers.";
 
     private static readonly byte[][] EventChannels =
@@ -31,18 +32,18 @@ internal static class PushCommands
             Syntax = "[prefix]",
             Group = "firecloud",
             Summary =
-                "Tells every change of keys with a prefix from now on, as pushes of RESP3: firecloud.watch, set or deleted, the key, its value. A push `gap` says that some may have been missed.",
+                "Sends a RESP3 push message for each subsequent change to the keys with the given prefix. A message contains `firecloud.watch`, the event (`set` or `deleted`), the key and its value. A `gap` event means that changes may have been missed.",
             Run = WatchAsync,
         },
         new("FIRECLOUD.UNWATCH", 1, CommandFlags.ReadOnly)
         {
             Group = "firecloud",
-            Summary = "Ends that.",
+            Summary = "Stops the watch that FIRECLOUD.WATCH started.",
             Run = async call => Ok(await ApplyAsync(call, [], () => call.Connection.Pushes.Watch(null))),
         },
     ];
 
-    /// <summary>CLIENT TRACKING.</summary>
+    /// <summary>Handles CLIENT TRACKING, which enables or disables invalidation messages for client-side caching.</summary>
     public static async Task<Answer> TrackAsync(CommandCall call)
     {
         var (prefixes, isBroadcast) = (new List<byte[]>(), false);
@@ -54,7 +55,7 @@ internal static class PushCommands
                 prefixes.Add(call[++i]);
             else if (call.Is(i, "NOLOOP") || call.Is(i, "OPTIN") || call.Is(i, "OPTOUT") || call.Is(i, "REDIRECT"))
                 return Fail(
-                    $"ERR {call.Text(i).ToUpperInvariant()} is not there: a client is told of its own changes, too, on its own connection."
+                    $"ERR The {call.Text(i).ToUpperInvariant()} option is not supported. Invalidations are always sent on the tracking connection and include the client's own writes."
                 );
             else
                 return Fail(RespErrors.Syntax);
@@ -65,7 +66,7 @@ internal static class PushCommands
         if (!call.Is(2, "ON"))
             return Fail(RespErrors.Syntax);
         if (call.Session.Protocol == 2)
-            return Fail("ERR CLIENT TRACKING needs RESP3: begin with HELLO 3.");
+            return Fail("ERR CLIENT TRACKING requires RESP3. Send HELLO 3 first.");
         if (prefixes.Count > 0 && !isBroadcast)
             return Fail("ERR PREFIX option requires BCAST mode to be enabled");
         if (prefixes.FirstOrDefault(p => WhyNoPrefix(call, p) is not null) is { } wrong)
@@ -73,7 +74,7 @@ internal static class PushCommands
         if (isBroadcast && prefixes.Count == 0)
             prefixes.Add([]);
         if (!pushes.CanCache(isBroadcast))
-            return Fail("ERR BCAST can't be switched on or off while tracking is on: say CLIENT TRACKING OFF first.");
+            return Fail("ERR BCAST mode cannot be changed while tracking is enabled. Send CLIENT TRACKING OFF first.");
         var broadcast = isBroadcast ? prefixes.Select(Encoding.UTF8.GetString).ToHashSet() : null;
         return Ok(await ApplyAsync(call, broadcast ?? [""], () => pushes.Cache(broadcast)));
     }
@@ -84,7 +85,7 @@ internal static class PushCommands
             Syntax = syntax,
             Group = "pubsub",
             Since = "2.0.0",
-            Summary = isPattern ? "Tells of changes of keys, by a pattern." : "Tells of changes of a key.",
+            Summary = isPattern ? "Subscribes to the keyspace notification channels that match the given patterns." : "Subscribes to the given keyspace notification channels.",
             Differs = Differs,
             Run = call => SubscribeAsync(call, isPattern),
         };
@@ -96,8 +97,8 @@ internal static class PushCommands
             Group = "pubsub",
             Since = "2.0.0",
             Summary = isPattern
-                ? "Ends PSUBSCRIBE, of all patterns where none is named."
-                : "Ends SUBSCRIBE, of all channels where none is named.",
+                ? "Unsubscribes from the given patterns, or from all patterns if none is given."
+                : "Unsubscribes from the given channels, or from all channels if none is given.",
             Run = call => EndAsync(call, isPattern),
         };
 
@@ -109,7 +110,7 @@ internal static class PushCommands
         {
             if (PrefixOf(channel, isPattern) is not { } prefix)
                 return Fail(
-                    $"ERR '{RespErrors.Shown(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set or {KeyEvent}del; an expiry is a del."
+                    $"ERR '{RespErrors.Shown(channel)}' would never receive a message. Use {KeySpace}KEY, {KeyEvent}set or {KeyEvent}del. Expirations are reported as del."
                 );
             if (!isPattern && prefix.Length > 0 && call.Session.User?.MayName(prefix) != true)
                 return Fail(NoPermission);
@@ -117,11 +118,11 @@ internal static class PushCommands
                 return Fail(wrong);
             if (channel.Length > call.Server.Node.Settings.Limits.Key + KeySpace.Length)
                 return Fail(
-                    $"ERR A channel of {channel.Length} bytes; keys have at most {call.Server.Node.Settings.Limits.Key}."
+                    $"ERR The channel name of {channel.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.Key} bytes."
                 );
         }
         if (pushes.Subscriptions + channels.Length > ClientPushes.MostNames)
-            return Fail($"ERR A client has at most {ClientPushes.MostNames} subscriptions.");
+            return Fail($"ERR A client can have at most {ClientPushes.MostNames} subscriptions.");
         string[] prefixes = [.. channels.Select(c => Encoding.UTF8.GetString(PrefixOf(c, isPattern)!))];
         var error = await ApplyAsync(call, [.. prefixes], () =>
         {
@@ -151,7 +152,8 @@ internal static class PushCommands
         var answer = Told(isPattern ? "punsubscribe" : "unsubscribe", channels, counts);
         return writer =>
         {
-            pushes.WriteTo(writer); // what came before: behind the answer a client of RESP2 would take it for one
+            // Write pending messages first, because a RESP2 client that has unsubscribed would mistake them for responses.
+            pushes.WriteTo(writer);
             answer(writer);
         };
     }
@@ -171,7 +173,7 @@ internal static class PushCommands
     private static async Task<Answer> WatchAsync(CommandCall call)
     {
         if (call.Session.Protocol == 2)
-            return Fail("ERR FIRECLOUD.WATCH needs RESP3: begin with HELLO 3.");
+            return Fail("ERR FIRECLOUD.WATCH requires RESP3. Send HELLO 3 first.");
         if (call.Count > 2)
             return Fail(RespErrors.Syntax);
         var prefix = call.Count == 2 ? call[1] : [];
@@ -196,13 +198,14 @@ internal static class PushCommands
     private static Answer Ok(string? error) => error is null ? writer => writer.Ok() : Fail(error);
 
     private static string? WhyNoPrefix(CommandCall call, byte[] prefix) =>
-        !Utf8.IsValid(prefix) ? "ERR A prefix that is no text can't be followed."
+        !Utf8.IsValid(prefix) ? "ERR The key prefix must be valid UTF-8."
         : prefix.Length > call.Server.Node.Settings.Limits.Key
-            ? $"ERR A prefix of {prefix.Length} bytes; keys have at most {call.Server.Node.Settings.Limits.Key}."
+            ? $"ERR The prefix of {prefix.Length} bytes is too long, because keys are limited to {call.Server.Node.Settings.Limits.Key} bytes."
         : call.Session.User?.MayNameAnyWith(prefix) != true ? NoPermission
         : null;
 
-    // The keys that a channel, or a pattern of channels, can be about begin so; null where it can be about none.
+    // Returns the common prefix of the keys that a channel or channel pattern can report on, or null if it can never receive a
+    // message.
     private static byte[]? PrefixOf(byte[] channel, bool isPattern)
     {
         var text = Encoding.Latin1.GetString(channel);

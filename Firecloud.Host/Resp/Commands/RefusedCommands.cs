@@ -1,29 +1,30 @@
 namespace Firecloud.Host.Resp;
 
 /// <summary>
-/// Commands of Redis that Firecloud does not have, by family, each with what to use instead. They are not in COMMAND's answers.
+/// The Redis commands that Firecloud does not support, grouped by category with a suggested alternative. COMMAND does not list
+/// them.
 /// </summary>
 internal static class RefusedCommands
 {
-    /// <summary>Their group.</summary>
+    /// <summary>The command group that marks a command as unsupported.</summary>
     public const string Group = "refused";
 
-    /// <summary>The families.</summary>
+    /// <summary>Gets the categories of unsupported commands, each with a suggested alternative and the command names.</summary>
     public static IReadOnlyList<(string Family, string Instead, string[] Names)> Families { get; } =
     [
         (
             "Functions",
-            "No code runs in the server: change a key at one moment with MULTI and EXEC, or with FIRECLOUD.GET and FIRECLOUD.CAS in a loop.",
+            "Firecloud does not run server-side code. To update a key atomically, use MULTI and EXEC, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.",
             ["EVAL_RO", "EVALSHA_RO", "FCALL", "FCALL_RO", "FUNCTION"]
         ),
         (
-            "Messages between clients",
-            "Firecloud passes no messages on, but tells of keys (SUBSCRIBE, FIRECLOUD.WATCH): put what is to be told into a key, or use a message broker.",
+            "Publishing and monitoring",
+            "Firecloud does not relay messages between clients. Write the message to a key and watch that key (SUBSCRIBE, FIRECLOUD.WATCH), or use a message broker.",
             ["PUBLISH", "PUBSUB", "SSUBSCRIBE", "SUNSUBSCRIBE", "SPUBLISH", "MONITOR"]
         ),
         (
             "Lists",
-            "Values are strings or hashes: keep the list as one value and change it with FIRECLOUD.GET and FIRECLOUD.CAS.",
+            "Only strings and hashes are supported. Store the list as a single value and update it with FIRECLOUD.GET and FIRECLOUD.CAS.",
             [
                 "LPUSH",
                 "LPUSHX",
@@ -50,8 +51,8 @@ internal static class RefusedCommands
             ]
         ),
         (
-            "Expiry of a hash's fields",
-            "Fields don't expire by themselves: let the whole key expire (EXPIRE), or keep the field under a key of its own.",
+            "Hash field expiration",
+            "Individual fields cannot expire. Set an expiration on the entire key with EXPIRE, or store the field as a separate key.",
             [
                 "HEXPIRE",
                 "HPEXPIRE",
@@ -66,10 +67,10 @@ internal static class RefusedCommands
                 "HSETEX",
             ]
         ),
-        ("Other commands of hashes", "Read the hash with HGETALL.", ["HRANDFIELD", "HGETDEL"]),
+        ("Other hash commands", "Read the hash with HGETALL.", ["HRANDFIELD", "HGETDEL"]),
         (
             "Sets",
-            "Values are strings or hashes: keep each member as a field of a hash, or under a key of its own, such as tag:red:17, and use EXISTS and SCAN.",
+            "Only strings and hashes are supported. Store each member as a hash field, or as a separate key such as tag:red:17 that you query with EXISTS and SCAN.",
             [
                 "SADD",
                 "SREM",
@@ -92,7 +93,7 @@ internal static class RefusedCommands
         ),
         (
             "Sorted sets",
-            "Values are strings or hashes, and keys have no order: keep the whole as one value, or sort in the client.",
+            "Only strings and hashes are supported, and keys are unordered. Store the sorted set as a single value, or sort in the client.",
             [
                 "ZADD",
                 "ZREM",
@@ -133,7 +134,7 @@ internal static class RefusedCommands
         ),
         (
             "Streams",
-            "Firecloud keeps no streams: use a message broker.",
+            "Streams are not supported. Use a message broker.",
             [
                 "XADD",
                 "XREAD",
@@ -153,8 +154,8 @@ internal static class RefusedCommands
             ]
         ),
         (
-            "Bit fields, places and counts",
-            "Values are bytes without structure: read the value, change it, and write it with FIRECLOUD.CAS.",
+            "Bit fields, HyperLogLog and geospatial indexes",
+            "Firecloud treats these values as opaque bytes. Read the value, modify it in the client, and write it back with FIRECLOUD.CAS.",
             [
                 "BITOP",
                 "BITFIELD",
@@ -173,13 +174,13 @@ internal static class RefusedCommands
             ]
         ),
         (
-            "Several keys at one moment",
-            "Firecloud changes one key at a time, and has one database. Instead of SORT: in the client.",
+            "Multi-key and multi-database operations",
+            "Firecloud updates one key at a time and has a single database. To replace SORT, sort in the client.",
             ["SORT", "SORT_RO", "MOVE", "SWAPDB"]
         ),
         (
-            "Copies and persistence",
-            "Every write is on a quorum of disks before it is answered; copies are Firecloud's own. For backups: firecloud backup.",
+            "Replication and persistence",
+            "Firecloud manages replication itself and persists every write on a quorum before it responds. To create a backup, run 'firecloud backup'.",
             [
                 "SAVE",
                 "BGSAVE",
@@ -216,6 +217,6 @@ internal static class RefusedCommands
         {
             Group = Group,
             Summary = instead,
-            Plan = _ => writer => writer.Error($"ERR {name} is not a command of Firecloud. {instead}"),
+            Plan = _ => writer => writer.Error($"ERR {name} is not supported by Firecloud. {instead}"),
         };
 }

@@ -9,7 +9,7 @@ using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>INFO.</summary>
+/// <summary>Implements the Redis INFO command.</summary>
 internal static class RespInfo
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(1);
@@ -27,7 +27,7 @@ internal static class RespInfo
         "firecloud",
     ];
 
-    /// <summary>Firecloud's own version.</summary>
+    /// <summary>Gets the version of Firecloud, as opposed to the Redis version that is reported to clients.</summary>
     public static string Version => NodeContext.ProgramVersion;
 
     public static async Task<Answer> RunAsync(CommandCall call)
@@ -112,7 +112,7 @@ internal static class RespInfo
         }
         catch (AskTimeoutException)
         {
-            return [("state", "does not answer")];
+            return [("state", "unresponsive")];
         }
         return
         [

@@ -5,7 +5,7 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Commands over all keys.</summary>
+/// <summary>Implements the Redis commands that iterate over the keyspace, such as SCAN, KEYS and FLUSHALL.</summary>
 internal static class ScanCommands
 {
     private const string Group = "generic";
@@ -13,9 +13,9 @@ internal static class ScanCommands
     private const int MaxCount = 10_000;
     private const int RoundsPerCall = 4;
     private const int DeletesAtOnce = 256;
-    private const int GetsAtOnce = 16; // each may bring the longest value
+    private const int GetsAtOnce = 16; // This limit is low because each read may return a value of the maximum size.
     private const string EachKey =
-        "Each key was there at some moment between call and answer, by the word of a quorum; not all at one moment.";
+        "Not a snapshot. A quorum confirmed that each returned key existed at some point between the request and the response.";
 
     public static readonly CommandSpec[] All =
     [
@@ -24,47 +24,47 @@ internal static class ScanCommands
             Syntax = "cursor [MATCH pattern] [COUNT count] [TYPE type]",
             Group = Group,
             Since = "2.8.0",
-            Summary = "Keys, part by part.",
+            Summary = "Iterates over the keys incrementally. Returns the next cursor and a batch of keys.",
             Atomicity =
-                "A key that is there from the first call to the last is found, exactly once; one that is not there at any of these moments is not found. "
-                + "The server keeps nothing between two calls: any node goes on with a cursor, for ever.",
+                "Not a snapshot. A key that exists throughout the iteration is returned exactly once, and a key that never exists during the iteration is not returned. "
+                + "Cursors need no server-side state, so they never expire and work on any node.",
             Differs =
-                "Redis may find a key twice. COUNT is at most 10000, and keys that hash alike come together. TYPE reads the values.",
+                "Redis may return a key more than once. COUNT is capped at 10000, and keys with the same hash are returned in the same batch. The TYPE option reads the value of every key.",
             Run = call => Guard(call, ScanAsync(call)),
         },
         new("KEYS", 2, CommandFlags.ReadOnly)
         {
             Syntax = "pattern",
             Group = Group,
-            Summary = "All keys that match. Reads every key of every member: use SCAN where there are many.",
+            Summary = "Returns all keys that match a pattern. The command reads every key on every member, so use SCAN for large keyspaces.",
             Atomicity = EachKey,
-            Differs = "At Redis all are of one moment. More than `max-output` bytes of keys are refused.",
+            Differs = "Redis returns a point-in-time snapshot. The command fails if the keys total more than `max-output` bytes.",
             Run = call => Guard(call, KeysAsync(call)),
         },
         new("RANDOMKEY", 1, CommandFlags.ReadOnly)
         {
             Group = Group,
-            Summary = "Some key, or null where there is none.",
+            Summary = "Returns a random key, or null if there are no keys.",
             Atomicity = EachKey,
-            Differs = "Keys behind large gaps in the order of hashes come more often.",
+            Differs = "The choice is not uniform. A key that follows a large gap in hash order is returned more often.",
             Run = call => Guard(call, RandomAsync(call)),
         },
         new("FLUSHALL", -1, CommandFlags.Write | CommandFlags.Admin)
         {
             Syntax = "[ASYNC | SYNC]",
             Group = "server",
-            Summary = "Deletes every key, one after the other, if `firecloud.resp.allow-flushall = on`.",
-            Atomicity = "Each key by itself. A key that is written meanwhile may stay.",
-            Differs = "Refused unless a setting allows it. At Redis it is one step.",
+            Summary = "Deletes all keys individually. The command requires `firecloud.resp.allow-flushall = on`.",
+            Atomicity = "Atomic per key only. A key that is written while the command runs may survive.",
+            Differs = "The command is disabled by default. In Redis, it is atomic.",
             Run = FlushAsync,
         },
         new("FLUSHDB", -1, CommandFlags.Write | CommandFlags.Admin)
         {
             Syntax = "[ASYNC | SYNC]",
             Group = "server",
-            Summary = "The same as FLUSHALL.",
-            Atomicity = "Each key by itself.",
-            Differs = "Refused unless a setting allows it. At Redis it is one step.",
+            Summary = "Deletes all keys. This command is an alias of FLUSHALL.",
+            Atomicity = "Atomic per key only.",
+            Differs = "The command is disabled by default. In Redis, it is atomic.",
             Run = FlushAsync,
         },
     ];
@@ -129,7 +129,7 @@ internal static class ScanCommands
         };
     }
 
-    // What is a hash, only its value says.
+    // Filters keys by type. Each value must be read, because the type is encoded only in the value.
     private static async Task<IReadOnlyList<Key>> OfTypeAsync(CommandCall call, IReadOnlyList<Key> keys, bool wantsHashes)
     {
         var found = new List<Key>();
@@ -161,7 +161,7 @@ internal static class ScanCommands
             found.AddRange(page.Keys);
             bytes += page.Keys.Sum(k => (long)k.Length + RespParser.ArgumentCost);
             if (bytes > most)
-                return Fail($"ERR KEYS finds more than {most} bytes of keys (firecloud.resp.max-output). Use SCAN.");
+                return Fail($"ERR KEYS matched more than {most} bytes of keys (firecloud.resp.max-output). Use SCAN instead.");
             if (!call.Connection.Keep(bytes))
                 return Fail(RespErrors.MemoryUsedUp);
             cursor = page.Cursor;
@@ -196,7 +196,7 @@ internal static class ScanCommands
         if (!call.Server.Settings.AllowsFlush)
         {
             return Fail(
-                $"ERR {call.Spec.Name} is off. Set firecloud.resp.allow-flushall = on at this node, or delete keys by SCAN and DEL."
+                $"ERR {call.Spec.Name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL."
             );
         }
         var (scan, filter, deleted) = (new KeyScan(call.Server.Node), Filter(call, null), 0L);
@@ -248,7 +248,7 @@ internal static class ScanCommands
         return Task.WhenAll(deletes.Select(delete => delete.Task)).WaitAsync(call.Server.Stopping);
     }
 
-    // A user with prefixes sees its own keys only.
+    // Creates a filter that matches the pattern and hides the keys outside the user's allowed prefixes.
     private static Predicate<Key> Filter(CommandCall call, byte[]? pattern)
     {
         var user = call.Session.User!;

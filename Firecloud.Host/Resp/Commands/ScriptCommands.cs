@@ -2,15 +2,15 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>EVAL and its kin, for the scripts of <see cref="KnownScripts"/>.</summary>
+/// <summary>Implements EVAL, EVALSHA and SCRIPT for the scripts that <see cref="KnownScripts"/> recognizes.</summary>
 internal static class ScriptCommands
 {
     private const string Group = "scripting";
     private const string Unknown =
-        "ERR This script is none that Firecloud knows, and no code runs in the server. Instead: MULTI and EXEC about one key, or FIRECLOUD.GET and FIRECLOUD.CAS in a loop.";
+        "ERR This script is not supported, because Firecloud does not run server-side code. Use MULTI and EXEC on a single key, or a loop of FIRECLOUD.GET and FIRECLOUD.CAS.";
 
     private const string Differs =
-        "No code runs in the server. Known are the scripts by which lock libraries give a lock back or make it last longer; all others are refused.";
+        "Firecloud does not execute Lua. It recognizes only the scripts that common lock libraries use to release or extend a lock, and refuses all others.";
 
     public static readonly CommandSpec[] All =
     [
@@ -20,7 +20,7 @@ internal static class ScriptCommands
             Group = Group,
             Since = "2.6.0",
             Keys = new KeyPositions(3, 3, 1),
-            Summary = "Does what a known script means, as one operation.",
+            Summary = "Performs the atomic operation that is equivalent to a recognized lock script.",
             Differs = Differs,
             Run = call => KnownScripts.Find(call[1]) is { } known ? RunAsync(call, known.Script) : Task.FromResult(Fail(Unknown)),
         },
@@ -30,7 +30,7 @@ internal static class ScriptCommands
             Group = Group,
             Since = "2.6.0",
             Keys = new KeyPositions(3, 3, 1),
-            Summary = "The same, for a script whose text has come to this node before.",
+            Summary = "Acts like EVAL, but takes the SHA-1 hash of a script that was previously sent to this node.",
             Differs = Differs,
             Run = call =>
                 KnownScripts.FindHash(call.Text(1)) is { } script
@@ -43,8 +43,8 @@ internal static class ScriptCommands
             Group = Group,
             Since = "2.6.0",
             Subcommands = ["EXISTS", "FLUSH", "LOAD"],
-            Summary = "Says the SHA-1 of a known script, and which ones have come to this node.",
-            Differs = Differs + " FLUSH forgets none of them.",
+            Summary = "Manages this node's script cache. LOAD returns the SHA-1 hash of a recognized script, and EXISTS reports which scripts are cached.",
+            Differs = Differs + " FLUSH has no effect.",
             Plan = Script,
         },
     ];
@@ -71,7 +71,7 @@ internal static class ScriptCommands
             return Fail(RespErrors.NotAnInteger);
         var arguments = script == KnownScript.DeleteIfEqual ? 1 : 2;
         if (keys != 1 || call.Count < 4 + arguments)
-            return Fail($"ERR This script takes 1 key and {arguments} arguments.");
+            return Fail($"ERR This script requires 1 key and {arguments} argument(s).");
         var limits = call.Server.Node.Settings.Limits;
         if ((call[3].Length == 0 ? limits.Violation(0, 0) : limits.Violation(new Key(call[3]), call[4].Length)) is { } wrong)
             return Fail($"ERR {call.Spec.Name}: {wrong}");
@@ -84,7 +84,7 @@ internal static class ScriptCommands
         var set = time.On(Update(UpdateCondition.Absent, UpdateChange.Set, holder));
         while (true)
         {
-            // Each step is done at one moment, at which the script would have done the same.
+            // Each step is atomic. The step that ends the loop has the same effect as running the whole script at that instant.
             var renewed = await call.RunAsync(key, renew);
             if (script == KnownScript.ExpireIfEqual || renewed is not { Kind: ResultKind.Done, Outcome: Outcome.NotMatched })
                 return Flag(call, renewed);

@@ -4,15 +4,17 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Commands about the server.</summary>
+/// <summary>Implements the Redis server commands, such as INFO, CONFIG and TIME.</summary>
 internal static class ServerCommands
 {
-    /// <summary>The version of Redis whose commands clients may expect: they look at it.</summary>
+    /// <summary>
+    /// The Redis version that Firecloud reports. Client libraries use it to decide which commands are available.
+    /// </summary>
     public const string RedisVersion = "8.4.0";
 
     private const string Group = "server";
 
-    // About what a record takes in memory beside key and value.
+    // The approximate memory overhead of a record in bytes, excluding its key and value.
     private const int RecordCost = 300;
 
     public static readonly CommandSpec[] All =
@@ -21,8 +23,8 @@ internal static class ServerCommands
         {
             Syntax = "[section …]",
             Group = Group,
-            Summary = "Figures of this node, by section: server, clients, memory, stats, replication, cpu, keyspace, firecloud.",
-            Differs = "Only fields that mean something here. Every node calls itself master: any takes writes.",
+            Summary = "Returns information and statistics about this node, in the sections server, clients, memory, persistence, stats, replication, cpu, keyspace and firecloud.",
+            Differs = "Only the fields that apply to Firecloud are returned. Every node reports the role `master`, because every node accepts writes.",
             Run = RespInfo.RunAsync,
         },
         new("CONFIG", -2, CommandFlags.None)
@@ -31,24 +33,24 @@ internal static class ServerCommands
             Group = Group,
             Since = "2.0.0",
             Subcommands = ["GET"],
-            Summary = "Some settings under the names that clients ask for.",
-            Differs = "SET, REWRITE and RESETSTAT are refused: settings are in the node's HOCON file.",
+            Summary = "Returns the Redis configuration parameters that client libraries commonly query.",
+            Differs = "SET, REWRITE and RESETSTAT are refused. Change settings in the node's HOCON configuration file.",
             Plan = Config,
         },
         new("TIME", 1, CommandFlags.Fast)
         {
             Group = Group,
             Since = "2.6.0",
-            Summary = "This node's clock: seconds since 1970, and microseconds.",
+            Summary = "Returns the current time of this node as a Unix timestamp in seconds, plus microseconds.",
             Plan = call => writer => Time(writer, call.Server.Time),
         },
         new("DBSIZE", 1, CommandFlags.ReadOnly | CommandFlags.Fast)
         {
             Group = Group,
-            Summary = "How many keys this node's replica holds.",
+            Summary = "Returns the number of keys in this node's replica.",
             Atomicity =
-                "A count of this node alone: not linearizable. It may lag behind, and counts deleted keys until they are forgotten.",
-            Differs = "Redis counts exactly.",
+                "Not linearizable. The count is local to this node, may be out of date, and includes deleted keys until their tombstones are purged.",
+            Differs = "Redis returns an exact count.",
             Plan = call => writer => writer.Integer(call.Server.Node.Counters.Keys),
         },
         new("MEMORY", -2, CommandFlags.ReadOnly)
@@ -58,8 +60,8 @@ internal static class ServerCommands
             Since = "4.0.0",
             Keys = new KeyPositions(2, 2, 1),
             Subcommands = ["USAGE"],
-            Summary = "About how many bytes a key takes on each member.",
-            Differs = "An estimate of ours. DOCTOR, STATS and the like are not there.",
+            Summary = "Returns the approximate number of bytes that a key occupies on each member.",
+            Differs = "The result is a Firecloud-specific estimate. Other subcommands, such as DOCTOR and STATS, are not supported.",
             Plan = Memory,
         },
     ];
@@ -70,7 +72,7 @@ internal static class ServerCommands
             return ConfigGet(call);
         return call.Is(1, "SET") || call.Is(1, "REWRITE") || call.Is(1, "RESETSTAT")
             ? Fail(
-                "ERR Settings can't be changed here: they are in the node's HOCON file, section firecloud, and are read at its start."
+                "ERR Settings cannot be changed at runtime. Edit the firecloud section of the node's HOCON configuration file and restart the node."
             )
             : Subcommands.Other(call);
     }
@@ -92,7 +94,7 @@ internal static class ServerCommands
         };
     }
 
-    // What clients ask for: none of them changes what Firecloud does.
+    // Returns the Redis parameters that client libraries query. They are informational and do not affect Firecloud's behavior.
     private static IEnumerable<(string Name, string Value)> Settings(RespServer server) =>
         [
             ("appendonly", "yes"),

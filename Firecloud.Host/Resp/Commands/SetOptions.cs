@@ -2,29 +2,32 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>What follows SET key value.</summary>
+/// <summary>The parsed options of a Redis SET command, which follow the key and the value.</summary>
 internal sealed class SetOptions
 {
     private TimeForm? _form;
-    private int _time; // where the number is
+    private int _time; // The index of the expiration argument.
     private bool _keepsExpiry;
     private ExpiryTime? _expiry;
 
     /// <summary>
-    /// When it is done: always, where there is no value (NX), where there is one (XX), or as <see cref="ValueComparison"/> says.
+    /// Gets the condition under which the value is set: always, if the key does not exist (NX), if it exists (XX), or according
+    /// to a <see cref="ValueComparison"/>.
     /// </summary>
     public UpdateCondition Condition { get; private set; } = UpdateCondition.None;
 
-    /// <summary>With what the condition compares, if it does.</summary>
+    /// <summary>
+    /// Gets the value or digest that the condition compares against, or null if the condition is not a comparison.
+    /// </summary>
     public byte[]? Expected { get; private set; }
 
-    /// <summary>Answer the value before.</summary>
+    /// <summary>True if the GET option was given, so that the command returns the previous value.</summary>
     public bool ReturnsOld { get; private set; }
 
-    /// <summary>Reads them.</summary>
-    /// <param name="call">SET.</param>
-    /// <param name="error">What is wrong.</param>
-    /// <returns>Null where something is wrong.</returns>
+    /// <summary>Parses the options of a SET command.</summary>
+    /// <param name="call">The SET command to parse.</param>
+    /// <param name="error">Receives the error for the client if the options are invalid.</param>
+    /// <returns>The parsed options, or null if they are invalid.</returns>
     public static SetOptions? TryRead(CommandCall call, out string error)
     {
         var options = new SetOptions();
@@ -42,13 +45,14 @@ internal sealed class SetOptions
         return error.Length == 0 ? options : null;
     }
 
-    /// <summary>The condition says what was there before the value was set.</summary>
+    /// <summary>True if a satisfied condition already determines the previous value, as with NX and IFEQ.</summary>
     public bool SaysOld => Condition is UpdateCondition.Absent or UpdateCondition.ValueEquals;
 
     /// <summary>
-    /// One operation that does it all. The value before is asked of it only where the condition does not say it.
+    /// Creates the single operation that implements the SET command. The operation requests the previous value only if the
+    /// condition does not already determine it.
     /// </summary>
-    /// <param name="value">The new value.</param>
+    /// <param name="value">The value to set.</param>
     public Operation ToOperation(byte[] value)
     {
         var isPut = Condition == UpdateCondition.None && !_keepsExpiry && !ReturnsOld;

@@ -2,11 +2,11 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Commands that read and write values.</summary>
+/// <summary>Implements the Redis commands that read and write string values, such as GET and SET.</summary>
 internal static class StringCommands
 {
     private const string Group = "string";
-    private const string EachByItself = "Each key by itself, at moments of their own between call and answer.";
+    private const string EachByItself = "Atomic per key only. Each key is processed independently at some point between the request and the response.";
 
     private const CommandFlags Write = CommandFlags.Write;
     private const CommandFlags Read = CommandFlags.ReadOnly;
@@ -35,7 +35,7 @@ internal static class StringCommands
             Syntax = "key",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "The value, or null. Linearizable, at every node.",
+            Summary = "Returns the value of a key, or null if the key does not exist. The read is linearizable on every node.",
             Plan = call => Value(call.Submit(call[1], Operation.Get)),
         },
         new("SET", -3, Write)
@@ -45,10 +45,10 @@ internal static class StringCommands
             Group = Group,
             Keys = KeyPositions.One,
             Summary =
-                "Sets the value: always, or only where there is none (NX), where there is one (XX), where the one there, or its digest, is another given one "
-                + "(IFEQ, IFDEQ) or is not (IFNE, IFDNE); null where it is not set. GET: answers the value before instead. Without EX, PX, EXAT, PXAT and "
-                + "KEEPTTL the value never expires.",
-            Differs = "Redis has IFEQ, IFNE, IFDEQ and IFDNE since 8.4.",
+                "Sets the value of a key. The write can be conditional on the key not existing (NX), on the key existing (XX), or on its current value or digest being equal to "
+                + "(IFEQ, IFDEQ) or different from (IFNE, IFDNE) the argument. Returns OK, or null if the condition fails. With GET, returns the previous value instead. "
+                + "Without EX, PX, EXAT, PXAT or KEEPTTL, the key does not expire.",
+            Differs = "IFEQ, IFNE, IFDEQ and IFDNE require Redis 8.4 or later.",
             Plan = Set,
         },
         new("SETEX", 4, Write)
@@ -57,7 +57,7 @@ internal static class StringCommands
             Group = Group,
             Since = "2.0.0",
             Keys = KeyPositions.One,
-            Summary = "SET with EX.",
+            Summary = "Sets the value of a key and its time to live in seconds, like SET with EX.",
             Plan = call => SetWithExpiry(call, TimeForm.Seconds),
         },
         new("PSETEX", 4, Write)
@@ -66,7 +66,7 @@ internal static class StringCommands
             Group = Group,
             Since = "2.6.0",
             Keys = KeyPositions.One,
-            Summary = "SET with PX.",
+            Summary = "Sets the value of a key and its time to live in milliseconds, like SET with PX.",
             Plan = call => SetWithExpiry(call, TimeForm.Milliseconds),
         },
         new("GETSET", 3, Write | Fast)
@@ -74,7 +74,7 @@ internal static class StringCommands
             Syntax = "key value",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "Sets the value, which never expires, and answers the one before.",
+            Summary = "Sets the value of a key, removes any expiration, and returns the previous value.",
             Plan = call => Told(call.Submit(call[1], Operation.Of(Replace, call[2]) with { ReturnsOld = true })),
         },
         new("GETDEL", 2, Write | Fast)
@@ -83,7 +83,7 @@ internal static class StringCommands
             Group = Group,
             Since = "6.2.0",
             Keys = KeyPositions.One,
-            Summary = "Removes the key and answers its value.",
+            Summary = "Deletes a key and returns its value.",
             Plan = call => Told(call.Submit(call[1], Operation.Of(Remove) with { ReturnsOld = true })),
         },
         new("GETEX", -2, Write | Fast)
@@ -92,7 +92,7 @@ internal static class StringCommands
             Group = Group,
             Since = "6.2.0",
             Keys = KeyPositions.One,
-            Summary = "The value, or null, and lets it expire then, or never (PERSIST).",
+            Summary = "Returns the value of a key, or null if the key does not exist, and optionally sets or removes (PERSIST) its expiration.",
             Plan = GetEx,
         },
         new("SETNX", 3, Write | Fast)
@@ -100,7 +100,7 @@ internal static class StringCommands
             Syntax = "key value",
             Group = Group,
             Keys = KeyPositions.One,
-            Summary = "Sets the value where there is none: 1, else 0.",
+            Summary = "Sets the value only if the key does not exist. Returns 1 if the value was set, and 0 otherwise.",
             Plan = call => Flag(call.Submit(call[1], Operation.CompareAndSet(null, call[2]))),
         },
         new("MSETNX", -3, Write)
@@ -109,9 +109,9 @@ internal static class StringCommands
             Group = Group,
             Since = "1.0.1",
             Keys = KeyPositions.Pairs,
-            Summary = "SETNX; several keys are refused.",
-            Atomicity = "It takes one key.",
-            Differs = "Several keys can't be set at one moment. Instead: SETNX for each.",
+            Summary = "Sets the value only if the key does not exist, like SETNX. A call with more than one key is refused.",
+            Atomicity = "Atomic, because the command accepts only one key.",
+            Differs = "Firecloud cannot set several keys atomically. Use SETNX for each key instead.",
             Plan = SetAllAbsent,
         },
         new("DIGEST", 2, Read | Fast)
@@ -120,8 +120,8 @@ internal static class StringCommands
             Group = Group,
             Since = "8.4.0",
             Keys = KeyPositions.One,
-            Summary = "The value's digest, for SET and DELEX: XXH3 in 16 hexadecimal digits; null where there is no value.",
-            Differs = "Redis has it since 8.4.",
+            Summary = "Returns the XXH3 digest of a value as 16 hexadecimal digits, for use with SET and DELEX. Returns null if the key does not exist.",
+            Differs = "This command requires Redis 8.4 or later.",
             Plan = Digest,
         },
         new("MGET", -2, Read | Fast)
@@ -129,9 +129,9 @@ internal static class StringCommands
             Syntax = "key [key …]",
             Group = Group,
             Keys = KeyPositions.All,
-            Summary = "The values, null for each that is absent or a hash.",
+            Summary = "Returns the values of the given keys, with null for each key that does not exist or holds a hash.",
             Atomicity = EachByItself,
-            Differs = "At Redis all values are of one moment.",
+            Differs = "Redis reads all values atomically.",
             Plan = MGet,
         },
         new("MSET", -3, Write)
@@ -140,15 +140,15 @@ internal static class StringCommands
             Group = Group,
             Since = "1.0.1",
             Keys = KeyPositions.Pairs,
-            Summary = "Sets values.",
+            Summary = "Sets the values of several keys.",
             Atomicity =
-                EachByItself + " When only some are done the answer is PARTIAL or UNKNOWN; the same MSET again is harmless.",
-            Differs = "At Redis all are set at one moment, or none.",
+                EachByItself + " If only some of the writes succeed, the command returns PARTIAL or UNKNOWN. It is safe to retry the same MSET.",
+            Differs = "Redis sets all keys atomically.",
             Plan = MSet,
         },
     ];
 
-    /// <summary>The value of a get.</summary>
+    /// <summary>Creates a response that contains the value that a read returned.</summary>
     public static Answer Value(RespRequest get) =>
         writer =>
         {
@@ -158,7 +158,7 @@ internal static class StringCommands
                 writer.Bulk(get.Result.Value);
         };
 
-    /// <summary>1 where it did what it says.</summary>
+    /// <summary>Creates a response of 1 if the operation was applied, or 0 if it was not.</summary>
     public static Answer Flag(RespRequest request) =>
         writer =>
         {
@@ -186,11 +186,14 @@ internal static class StringCommands
         call.Count % 2 == 0 ? Fail(RespErrors.WrongArity("msetnx"))
         : call.Count > 3
             ? Fail(
-                "ERR MSETNX of several keys changes them at one moment, and Firecloud changes one key at a time. Instead: SETNX for each."
+                "ERR MSETNX with several keys is not supported, because Firecloud cannot change several keys atomically. Use SETNX for each key instead."
             )
         : Flag(call.Submit(call[1], Operation.CompareAndSet(null, call[2])));
 
-    /// <summary>The value that an update was asked to tell; where it was not done, the one that is there.</summary>
+    /// <summary>
+    /// Creates a response that contains the value that an update returned. If the update's condition failed, this is the key's
+    /// current value.
+    /// </summary>
     public static Answer Told(RespRequest request) =>
         writer =>
         {
@@ -200,7 +203,7 @@ internal static class StringCommands
                 Known(writer, request);
         };
 
-    // A retry may find that later writes have replaced what its first attempt had to tell.
+    // The value can be unavailable after a retry, because later writes may have replaced the result of the first attempt.
     private static void Known(RespWriter writer, RespRequest request)
     {
         if (request.Result.ValueKnown)
@@ -246,7 +249,8 @@ internal static class StringCommands
                 writer.Null();
         };
 
-    // Where it was set the condition says what was there before; where it was not, what is there is the answer.
+    // Creates the response to SET with GET. If the write was applied, the condition implies the previous value. Otherwise, the
+    // response is the current value.
     private static Answer OldOfSet(RespRequest request, SetOptions options) =>
         writer =>
         {
@@ -292,7 +296,7 @@ internal static class StringCommands
         if (call.Count % 2 == 0)
             return Fail(RespErrors.WrongArity("mset"));
         var puts = Enumerable.Range(0, call.Count / 2).Select(i => (Key: call[1 + (2 * i)], Value: call[2 + (2 * i)])).ToArray();
-        // What is certainly refused is refused before anything is written.
+        // Validate all sizes first, so that an oversized key or value fails the command before any key is written.
         var limits = call.Server.Node.Settings.Limits;
         foreach (var (key, value) in puts)
         {
@@ -309,11 +313,13 @@ internal static class StringCommands
         };
     }
 
-    /// <summary>The first error of several reads, or null.</summary>
+    /// <summary>Returns the first failure among the requests, or null if none of them failed.</summary>
     public static string? FirstError(RespRequest[] requests) =>
         requests.Select(r => r.Failure).FirstOrDefault(e => e is not null);
 
-    /// <summary>What several writes came to where not all are done; null where all are.</summary>
+    /// <summary>
+    /// Returns the error for a multi-key write in which some writes did not complete, or null if all of them completed.
+    /// </summary>
     public static string? WhyPartial(string command, RespRequest[] requests)
     {
         if (FirstError(requests) is not { } error)
@@ -321,8 +327,8 @@ internal static class StringCommands
         var done = requests.Count(r => r.Failure is null);
         var unknown = requests.FirstOrDefault(r => r.Result.Kind == ResultKind.Unknown)?.Error;
         if (unknown is not null)
-            return $"{unknown} Of its {requests.Length} keys {done} are done.";
-        return done == 0 ? error : $"PARTIAL {command} is done for {done} of {requests.Length} keys. For another: {error}";
+            return $"{unknown} The command completed for {done} of {requests.Length} keys.";
+        return done == 0 ? error : $"PARTIAL {command} completed for only {done} of {requests.Length} keys. First error: {error}";
     }
 
     private static Answer Fail(string error) => writer => writer.Error(error);

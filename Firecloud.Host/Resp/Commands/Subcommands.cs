@@ -1,12 +1,16 @@
 namespace Firecloud.Host.Resp;
 
-/// <summary>What CLIENT, COMMAND, CONFIG and MEMORY have in common.</summary>
+/// <summary>
+/// Provides the shared handling of HELP and of invalid subcommands for container commands such as CLIENT, COMMAND, CONFIG and
+/// MEMORY.
+/// </summary>
 internal static class Subcommands
 {
     /// <summary>
-    /// The answer to a subcommand that was not run: HELP prints the command's row of the table, all else is an error.
+    /// Handles a subcommand that the command's own handler did not match. HELP returns the command's documentation, and anything
+    /// else returns an error.
     /// </summary>
-    /// <param name="call">With the subcommand's name.</param>
+    /// <param name="call">The command, whose first argument is the subcommand name.</param>
     public static Answer Other(CommandCall call)
     {
         var (spec, name) = (call.Spec, call.Text(1).ToUpperInvariant());
@@ -25,9 +29,9 @@ internal static class Subcommands
         [
             $"{spec.Name} {spec.Syntax}",
             spec.Summary,
-            .. spec.Differs is null ? [] : new[] { $"Unlike Redis: {spec.Differs}" },
+            .. spec.Differs is null ? [] : new[] { $"Differences from Redis: {spec.Differs}" },
             $"{spec.Name} HELP",
-            "Prints this.",
+            "Prints this help.",
         ];
         return writer =>
         {

@@ -1,41 +1,43 @@
-// TransactionCommands.cs - MULTI, EXEC, DISCARD, WATCH and UNWATCH, for transactions about one key. What comes between MULTI
-// and EXEC waits in the session; EXEC reads the key, computes what the commands come to, and writes that on the condition that
-// the key is still what was read (KeyTransaction). Where it is not, it computes anew.
+// Transactions are limited to a single key and use optimistic concurrency. The commands between MULTI and EXEC are queued in the
+// session. EXEC reads the key, evaluates the commands locally (see KeyTransaction), and writes the result on the condition that
+// the key has not changed. If the key has changed, EXEC evaluates the commands again.
 using Firecloud.Protocol;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>A key that must not change before EXEC.</summary>
-/// <param name="Key">The key.</param>
-/// <param name="Version">Its version when WATCH was answered; none for an absent key; null where WATCH was not done.</param>
+/// <summary>A key that a client has watched with the Redis WATCH command. EXEC aborts if the key has changed.</summary>
+/// <param name="Key">The watched key.</param>
+/// <param name="Version">
+/// The version that WATCH read. It is the "none" version if the key did not exist, and null if WATCH failed.
+/// </param>
 internal sealed record WatchedKey(Key Key, EntryVersion? Version);
 
-/// <summary>Commands that wait for EXEC.</summary>
+/// <summary>The commands that a client has queued between MULTI and EXEC.</summary>
 internal sealed class QueuedCommands
 {
-    // Stands for a command that is not run yet: the audit hears of it when it is.
+    // A placeholder for a queued command, so that the command is audited when it runs rather than when it is queued.
     private static readonly CommandSpec Queued = new("QUEUED", -1, CommandFlags.None) { Summary = "", Group = "" };
 
     private readonly List<CommandCall> _calls = [];
     private long _bytes;
 
-    /// <summary>How many there are.</summary>
+    /// <summary>Gets the number of queued commands.</summary>
     public int Count => _calls.Count;
 
-    /// <summary>The commands, in the client's order.</summary>
+    /// <summary>Gets the queued commands in the order in which the client sent them.</summary>
     public IReadOnlyList<CommandCall> Calls => _calls;
 
-    /// <summary>The key that they name; null where none names any.</summary>
+    /// <summary>Gets the key of the transaction, or null if no queued command has a key.</summary>
     public byte[]? Key { get; private set; }
 
-    /// <summary>A command was refused: EXEC does nothing.</summary>
+    /// <summary>True if a command was rejected while queuing, in which case EXEC aborts the transaction.</summary>
     public bool IsRefused { get; private set; }
 
-    /// <summary>Adds a command.</summary>
-    /// <param name="call">The command.</param>
-    /// <param name="error">Why it can't be run at all, or null.</param>
-    /// <returns>Its answer for now.</returns>
+    /// <summary>Queues a command, or marks the transaction as failed if the command is not allowed.</summary>
+    /// <param name="call">The command to queue.</param>
+    /// <param name="error">The error from earlier validation of the command, or null if it passed.</param>
+    /// <returns>The call to audit and the immediate response, which is QUEUED or an error.</returns>
     public (CommandCall Call, Answer Answer) Add(CommandCall call, string? error)
     {
         error ??= WhyNot(call);
@@ -56,18 +58,18 @@ internal sealed class QueuedCommands
     {
         var (spec, settings) = (call.Spec, call.Server.Settings);
         if (spec.Plan is null || call.IsAdmin || spec.Group is "firecloud" or RefusedCommands.Group)
-            return $"ERR {spec.Name} can't be part of a transaction.";
+            return $"ERR {spec.Name} is not allowed inside a transaction.";
         foreach (var key in spec.Keys.Of(call.Arguments))
         {
             Key ??= key;
             if (!Key.AsSpan().SequenceEqual(key))
-                return $"ERR {spec.Name} names the key '{RespErrors.Shown(key)}', and the transaction is about '{RespErrors.Shown(Key)}'. Firecloud changes one key at a time: keep what has to change together in one value or one hash.";
+                return $"ERR {spec.Name} uses the key '{RespErrors.Shown(key)}', but the transaction already uses '{RespErrors.Shown(Key)}'. Firecloud transactions are limited to one key. Store data that must change atomically in one value or one hash.";
         }
         _bytes += call.Arguments.Sum(a => (long)a.Length + RespParser.ArgumentCost);
         return _calls.Count >= settings.MaxPipeline
-                ? $"ERR A transaction has at most {settings.MaxPipeline} commands (firecloud.resp.max-pipeline)."
+                ? $"ERR A transaction can contain at most {settings.MaxPipeline} commands (firecloud.resp.max-pipeline)."
             : _bytes > settings.MaxQueryBytes
-                ? $"ERR A transaction has at most {settings.MaxQueryBytes} bytes (firecloud.resp.max-query-buffer)."
+                ? $"ERR A transaction can contain at most {settings.MaxQueryBytes} bytes (firecloud.resp.max-query-buffer)."
             : null;
     }
 
@@ -79,7 +81,7 @@ internal sealed class QueuedCommands
     }
 }
 
-/// <summary>Transactions about one key.</summary>
+/// <summary>Implements the Redis commands MULTI, EXEC, DISCARD, WATCH and UNWATCH for single-key transactions.</summary>
 internal static class TransactionCommands
 {
     private const string Group = "transactions";
@@ -91,20 +93,21 @@ internal static class TransactionCommands
         {
             Group = Group,
             Since = "1.2.0",
-            Summary = "Begins a transaction: what follows is done at one moment, by EXEC.",
+            Summary = "Starts a transaction. Subsequent commands are queued, and EXEC runs them atomically.",
             Differs =
-                "All commands of a transaction name the same key. One that names another is refused, and then EXEC does nothing. So are those that "
-                + "take several steps (SCAN, COPY), scripts, and Firecloud's own.",
+                "All commands in a transaction must use the same key. A command with a different key is refused, and EXEC then aborts the transaction. Multi-step commands "
+                + "(SCAN, COPY), scripts and FIRECLOUD.* commands are refused in the same way.",
             Plan = Begin,
         },
-        new("EXEC", 1, CommandFlags.None) // the rights are those of its commands
+        // EXEC has no flags, because permissions are checked for each queued command.
+        new("EXEC", 1, CommandFlags.None)
         {
             Group = Group,
             Since = "1.2.0",
-            Summary = "Runs the transaction: the answers of its commands, or null where the watched key has changed.",
-            Differs = "The commands are about one key.",
+            Summary = "Runs the queued commands and returns their responses. Returns null if the watched key has changed.",
+            Differs = "A transaction is limited to one key.",
             Atomicity =
-                "All of it: others see the key as it was before or as it is after, and nothing comes between. UNKNOWN is about all of it, too.",
+                "The entire transaction is atomic, so other clients see the key either before or after it. An UNKNOWN error means that either all of the commands or none of them were applied.",
             Run = async call =>
             {
                 try
@@ -121,7 +124,7 @@ internal static class TransactionCommands
         {
             Group = Group,
             Since = "2.0.0",
-            Summary = "Forgets the transaction.",
+            Summary = "Discards the queued commands and ends the transaction.",
             Plan = call => call.Session.Transaction is null ? Fail("ERR DISCARD without MULTI") : Discard(call),
         },
         new("WATCH", -2, CommandFlags.ReadOnly | CommandFlags.Fast)
@@ -130,26 +133,26 @@ internal static class TransactionCommands
             Group = Group,
             Since = "2.2.0",
             Keys = KeyPositions.All,
-            Summary = "The next EXEC does nothing if the key changes before it.",
-            Atomicity = "It takes one key.",
+            Summary = "Watches a key, so that the next EXEC aborts if the key has changed.",
+            Atomicity = "Atomic, because the command accepts only one key.",
             Differs =
-                "One key at a time: another one is refused. A key that is absent both at WATCH and at EXEC has not changed, whatever was there between.",
+                "Only one key can be watched at a time. A key that is missing at both WATCH and EXEC counts as unchanged, even if it existed in between.",
             Plan = Watch,
         },
         new("UNWATCH", 1, CommandFlags.Fast)
         {
             Group = Group,
             Since = "2.2.0",
-            Summary = "Forgets what is watched.",
+            Summary = "Stops watching the key that WATCH registered.",
             Plan = call => Forget(call.Session),
         },
     ];
 
-    /// <summary>True for what does not wait for EXEC.</summary>
+    /// <summary>Returns true if the command runs immediately inside a transaction instead of being queued.</summary>
     public static bool IsRunAtOnce(CommandSpec spec) =>
         spec.Name is "MULTI" or "EXEC" or "DISCARD" or "WATCH" or "RESET" or "QUIT";
 
-    /// <summary>Forgets a transaction, if there is one, and what is watched.</summary>
+    /// <summary>Discards the session's transaction, if there is one, and clears the watched key.</summary>
     public static Answer Discard(CommandCall call)
     {
         call.Session.Transaction = null;
@@ -165,7 +168,8 @@ internal static class TransactionCommands
         return writer => writer.Ok();
     }
 
-    // When it is answered, as WATCH: what came before it is.
+    // The watched key is cleared when the response is written. WATCH also takes effect at that point, so pipelined commands stay
+    // in order.
     private static Answer Forget(RespSession session) =>
         writer =>
         {
@@ -185,7 +189,7 @@ internal static class TransactionCommands
             if (isOther || call.Arguments.Skip(2).Any(key => !key.AsSpan().SequenceEqual(call[1])))
             {
                 session.Watched = new WatchedKey(get.Key, null);
-                writer.Error("ERR WATCH of several keys: Firecloud watches one at a time. EXEC does nothing until UNWATCH.");
+                writer.Error("ERR Firecloud cannot WATCH more than one key at a time. The next EXEC will abort unless you send UNWATCH first.");
             }
             else if (get.Failure is { } error)
             {
@@ -194,7 +198,7 @@ internal static class TransactionCommands
             }
             else
             {
-                // Whoever watches it twice means the first time
+                // If the key is already watched, keep the version from the first WATCH.
                 session.Watched ??= new WatchedKey(get.Key, get.Result.Version);
                 writer.Ok();
             }
@@ -211,24 +215,26 @@ internal static class TransactionCommands
         if (transaction.IsRefused)
             return Fail("EXECABORT Transaction discarded because of previous errors.");
         if (watched is { Version: null })
-            return Fail("EXECABORT Transaction discarded: WATCH was not done.");
+            return Fail("EXECABORT Transaction discarded because WATCH failed.");
         foreach (var each in transaction.Calls)
             call.Connection.Pushes.OnReading(each.Spec, each.Arguments);
         var requests = new List<RespRequest>();
         var answers = transaction.Calls.Select(c => (Call: c, Answer: c.Spec.Plan!(c with { Collected = requests }))).ToList();
         var key = requests.Count > 0 ? requests[0].Key : watched?.Key;
         if (key is { } one && watched is not null && one != watched.Key)
-            return Fail("EXECABORT Transaction discarded: it is about another key than WATCH was.");
+            return Fail("EXECABORT Transaction discarded because its key differs from the watched key.");
         var instead = key is { } its ? await RunAsync(call, its, requests, watched?.Version) : null;
         return instead ?? (writer => Write(writer, session, answers));
     }
 
-    /// <summary>Runs the operations, and settles their requests.</summary>
-    /// <param name="call">EXEC.</param>
-    /// <param name="key">Their key.</param>
-    /// <param name="requests">The operations.</param>
-    /// <param name="watched">The version that the key must have, if it is watched.</param>
-    /// <returns>Null where they are done; else what EXEC answers instead.</returns>
+    /// <summary>Runs the operations of a transaction atomically and sets the results of their requests.</summary>
+    /// <param name="call">The EXEC command.</param>
+    /// <param name="key">The key that all of the operations use.</param>
+    /// <param name="requests">The requests that the queued commands produced.</param>
+    /// <param name="watched">The version that the key must have, or null if the key is not watched.</param>
+    /// <returns>
+    /// Null if the transaction committed. Otherwise, the response that EXEC returns instead of the individual results.
+    /// </returns>
     private static async Task<Answer?> RunAsync(CommandCall call, Key key, List<RespRequest> requests, EntryVersion? watched)
     {
         var (node, time) = (call.Server.Node, call.Server.Time);
@@ -248,7 +254,7 @@ internal static class TransactionCommands
             if (bytes > call.Server.Settings.MaxOutputBytes)
             {
                 return Fail(
-                    $"ERR EXEC would answer {bytes} bytes of values; at most {call.Server.Settings.MaxOutputBytes} are kept for one client (firecloud.resp.max-output). Nothing was done."
+                    $"ERR EXEC would return {bytes} bytes of values, but the limit per client is {call.Server.Settings.MaxOutputBytes} (firecloud.resp.max-output). The transaction was not applied."
                 );
             }
             if (transaction.Write is not { } write)
@@ -257,9 +263,9 @@ internal static class TransactionCommands
             if (written is { Kind: ResultKind.Done, Outcome: Outcome.Applied })
                 return null;
             if (written.Kind != ResultKind.Done)
-                return Fail(RespErrors.Of("EXEC", written)); // refused, or perhaps done
+                return Fail(RespErrors.Of("EXEC", written)); // The write was refused, or its outcome is unknown.
             if (time.MonotonicMs() - startedMs > node.Settings.RequestTimeoutMs)
-                return Fail("TIMEDOUT EXEC: others change the key all the time. Nothing was done; try again.");
+                return Fail("TIMEDOUT EXEC: the key kept changing because of concurrent writes. The transaction was not applied and can be retried.");
             seen = written is { Kind: ResultKind.Done, ValueKnown: false } ? await call.RunAsync(key, GetWithExpiry) : written;
         }
     }

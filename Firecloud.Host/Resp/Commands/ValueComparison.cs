@@ -2,19 +2,19 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>IFEQ, IFNE, IFDEQ and IFDNE: of SET and DELEX.</summary>
-/// <param name="Condition">What must hold of the value.</param>
-/// <param name="Expected">With what it is compared: a value, or the 8 bytes of a digest.</param>
+/// <summary>A parsed IFEQ, IFNE, IFDEQ or IFDNE option of the SET or DELEX command.</summary>
+/// <param name="Condition">The condition that the key's current value must satisfy.</param>
+/// <param name="Expected">The value, or the 8-byte digest, to compare against.</param>
 internal readonly record struct ValueComparison(UpdateCondition Condition, byte[] Expected)
 {
     private const int DigestDigits = 2 * Update.DigestBytes;
 
-    /// <summary>Reads an option and what follows it.</summary>
-    /// <param name="call">The command.</param>
-    /// <param name="index">Where the option is.</param>
-    /// <param name="comparison">What it says.</param>
-    /// <param name="error">What is wrong.</param>
-    /// <returns>False where something is wrong.</returns>
+    /// <summary>Parses a comparison option and its argument.</summary>
+    /// <param name="call">The command that contains the option.</param>
+    /// <param name="index">The index of the option name among the arguments.</param>
+    /// <param name="comparison">Receives the parsed comparison.</param>
+    /// <param name="error">Receives the error for the client if the option is invalid.</param>
+    /// <returns>True if the option and its argument are valid.</returns>
     public static bool TryRead(CommandCall call, int index, out ValueComparison comparison, out string error)
     {
         (comparison, error) = (default, RespErrors.Syntax);
@@ -33,7 +33,7 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
         return true;
     }
 
-    /// <summary>The condition that an option names, or null.</summary>
+    /// <summary>Returns the condition for the option IFEQ, IFNE, IFDEQ or IFDNE, or null for any other option.</summary>
     public static UpdateCondition? Of(ReadOnlySpan<byte> option) =>
         CommandCall.Is(option, "IFEQ") ? UpdateCondition.ValueEquals
         : CommandCall.Is(option, "IFNE") ? UpdateCondition.ValueDiffers
@@ -41,7 +41,7 @@ internal readonly record struct ValueComparison(UpdateCondition Condition, byte[
         : CommandCall.Is(option, "IFDNE") ? UpdateCondition.DigestDiffers
         : null;
 
-    /// <summary>An update that is done only where this holds.</summary>
+    /// <summary>Returns a copy of the update that is applied only if this comparison holds.</summary>
     public Operation On(Operation update) => update with { Update = update.Update! with { If = Condition }, Expected = Expected };
 
     private static bool TryReadHex(byte[] text, byte[] bytes) =>

@@ -1,43 +1,49 @@
-// ClientPushes.cs - what a client is told without having asked at that moment: keys that it may no longer cache (CLIENT
-// TRACKING), and keys that have changed (SUBSCRIBE, FIRECLOUD.WATCH).
+// Push messages are the messages that the server sends to a client unsolicited: cache invalidations (CLIENT TRACKING) and key
+// change notifications (SUBSCRIBE, FIRECLOUD.WATCH).
 //
-// THREADS  changes come on any thread; the connection writes them between two batches, so an answer that was read before a
-//          change is written before that is told.
-// MEMORY   what waits, and what the client is known to have read, has a bound and counts as held by the client. Beyond it a
-//          client that caches is told to forget everything, and one that subscribes is cut off.
+// Changes arrive on any thread. The connection writes push messages only between batches, so a value that was read before a
+// change is always written before the notification of that change.
+//
+// The queued messages and the set of tracked keys are bounded, and both count toward the client's memory usage. If a bound is
+// exceeded, a tracking client receives an invalidation of its entire cache, and a subscriber is disconnected.
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>The messages for one client.</summary>
-/// <param name="connection">The client's.</param>
-/// <param name="wake">Lets the connection write, if it waits for commands.</param>
+/// <summary>Holds the subscriptions, the tracking state and the queued push messages of one client.</summary>
+/// <param name="connection">The client's connection.</param>
+/// <param name="wake">
+/// A callback that wakes the connection if it is waiting for input, so that it writes the queued messages.
+/// </param>
 internal sealed class ClientPushes(RespConnection connection, Action wake) : IKeyFollower
 {
-    /// <summary>Channels and patterns that one client may subscribe to.</summary>
+    /// <summary>The maximum number of channels and patterns that one client can subscribe to.</summary>
     public const int MostNames = 1024;
 
-    private const long MostHeld = 8 << 20; // bytes of what waits, and of keys that were read, each
-    private const int EachKey = 100; // bytes, besides its own
+    // The limit in bytes, which applies separately to the queued messages and to the tracked keys.
+    private const long MostHeld = 8 << 20;
+    private const int EachKey = 100; // The estimated overhead of a tracked key or queued message, in bytes.
 
     private static readonly byte[] KeySpace = Encoding.ASCII.GetBytes(PushCommands.KeySpace);
     private static readonly byte[] KeyEvent = Encoding.ASCII.GetBytes(PushCommands.KeyEvent);
 
     private readonly Lock _lock = new();
     private readonly Queue<Answer> _waiting = [];
-    private readonly HashSet<byte[]> _read = new(BytesComparer.Instance); // that it may cache
+    // The keys that the client has read and may have cached.
+    private readonly HashSet<byte[]> _read = new(BytesComparer.Instance);
 
-    // What it has subscribed to, with the prefix of the keys that this can be about.
+    // Maps each subscribed channel or pattern to the prefix of the keys that it can report on.
     private readonly Dictionary<byte[], string> _channels = new(BytesComparer.Instance);
     private readonly Dictionary<byte[], string> _patterns = new(BytesComparer.Instance);
-    private IReadOnlySet<string>? _cached; // prefixes of keys that it caches, read or not
+    // The key prefixes that are tracked in broadcast mode, or null if that mode is off.
+    private IReadOnlySet<string>? _cached;
     private bool _cachesWhatItReads;
     private string? _watched;
     private long _readBytes;
     private long _waitingBytes;
-    private long _held; // as the connection's holder knows it
+    private long _held; // The number of bytes last reported to the connection's memory account.
 
     /// <inheritdoc/>
     public bool HasLeft { get; private set; }
@@ -45,7 +51,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
     /// <inheritdoc/>
     public string User => connection.Session.User?.Name ?? "";
 
-    /// <summary>Channels and patterns that it has subscribed to.</summary>
+    /// <summary>Gets the number of channels and patterns that the client has subscribed to.</summary>
     public int Subscriptions => _channels.Count + _patterns.Count;
 
     /// <summary>
@@ -54,7 +60,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
     /// </summary>
     public bool IsListening => Subscriptions > 0 || _watched is not null;
 
-    /// <summary>The keys that it has to be told of begin so.</summary>
+    /// <summary>Gets the key prefixes that must be watched on behalf of this client.</summary>
     public IReadOnlySet<string> Prefixes
     {
         get
@@ -82,7 +88,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
             (_cached, _cachesWhatItReads) = (prefixes?.Union(_cached ?? prefixes).ToHashSet(), prefixes is null);
     }
 
-    /// <summary>It caches nothing.</summary>
+    /// <summary>Disables tracking and discards the set of tracked keys.</summary>
     public void CacheNothing()
     {
         lock (_lock)
@@ -92,14 +98,14 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         }
     }
 
-    /// <summary>It is told every change of keys with this prefix; null: of none.</summary>
+    /// <summary>Sets the key prefix of the client's FIRECLOUD.WATCH. Null stops the watch.</summary>
     public void Watch(string? prefix)
     {
         lock (_lock)
             _watched = prefix;
     }
 
-    /// <summary>The client is about to read keys, if this command does that.</summary>
+    /// <summary>Records the keys of a read-only command before it runs, if the client tracks the keys that it reads.</summary>
     public void OnReading(CommandSpec spec, byte[][] arguments)
     {
         if (!_cachesWhatItReads || !spec.Flags.HasFlag(CommandFlags.ReadOnly))
@@ -117,7 +123,10 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         }
     }
 
-    /// <summary>The client is another user from now on: what it caches may be what it will not be told of.</summary>
+    /// <summary>
+    /// Invalidates the client's entire cache after the connection switches users, because the new user may not be notified about
+    /// keys that the previous user cached.
+    /// </summary>
     public void OnOtherUser()
     {
         lock (_lock)
@@ -127,24 +136,24 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         }
     }
 
-    /// <summary>Subscribes.</summary>
-    /// <param name="channel">A channel or a pattern.</param>
-    /// <param name="isPattern">Which.</param>
-    /// <param name="prefix">Keys that it can be about begin so.</param>
+    /// <summary>Subscribes the client to a channel or pattern.</summary>
+    /// <param name="channel">The channel name or pattern.</param>
+    /// <param name="isPattern">True if the name is a pattern, false if it is a channel.</param>
+    /// <param name="prefix">The prefix of the keys that the subscription can report on.</param>
     public void Subscribe(byte[] channel, bool isPattern, string prefix)
     {
         lock (_lock)
             Names(isPattern)[channel] = prefix;
     }
 
-    /// <summary>Ends that.</summary>
+    /// <summary>Unsubscribes the client from a channel or pattern.</summary>
     public void Unsubscribe(byte[] channel, bool isPattern)
     {
         lock (_lock)
             Names(isPattern).Remove(channel);
     }
 
-    /// <summary>Channels, or patterns, as they are now.</summary>
+    /// <summary>Returns a snapshot of the subscribed channels or patterns.</summary>
     public byte[][] NamesOf(bool isPattern)
     {
         lock (_lock)
@@ -164,7 +173,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
             hasSome = _waiting.Count > 0;
             Hold();
         }
-        // Not here: its connection may go on serving it on this thread.
+        // Wake the connection from the thread pool, because otherwise it could continue to run inline on the watch's thread.
         if (hasSome)
             ThreadPool.UnsafeQueueUserWorkItem(static w => w(), wake, preferLocal: false);
     }
@@ -172,7 +181,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
     /// <inheritdoc/>
     public void Disconnect(string reason) => connection.Abort(reason);
 
-    /// <summary>Writes what waits.</summary>
+    /// <summary>Writes all queued push messages to the client.</summary>
     public void WriteTo(RespWriter writer)
     {
         if (_waiting.Count == 0)
@@ -190,7 +199,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         }
     }
 
-    /// <summary>Ends everything that it is told, also what waits.</summary>
+    /// <summary>Removes all subscriptions, tracking and watches, and discards the queued messages.</summary>
     public void End()
     {
         lock (_lock)
@@ -203,7 +212,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         }
     }
 
-    /// <summary>The client has gone.</summary>
+    /// <summary>Marks the client as disconnected.</summary>
     public void Leave() => HasLeft = true;
 
     private Dictionary<byte[], string> Names(bool isPattern) => isPattern ? _patterns : _channels;
@@ -217,7 +226,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         // Redis pub/sub has no message that reports missed changes, so disconnect the subscriber instead. Redis clients assume
         // that they have missed messages after a lost connection, and subscribe again.
         if (_channels.ContainsValue(prefix) || _patterns.ContainsValue(prefix))
-            Disconnect("Its subscriptions may have missed changes.");
+            Disconnect("The client's subscriptions may have missed changes.");
     }
 
     private void OnChange(string prefix, byte[] key, in WatchEvent told)
@@ -255,14 +264,14 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         else if (Subscriptions == 0 && _watched is null)
             ForgetAll();
         else
-            connection.Abort($"The client did not take {MostHeld} bytes of messages.");
+            connection.Abort($"The client is not reading its push messages, and more than {MostHeld} bytes are queued.");
     }
 
     private void ForgetAll()
     {
         ClearRead();
         if (Subscriptions == 0 && _watched is null)
-            _waiting.Clear(); // they say less
+            _waiting.Clear(); // Invalidating all keys supersedes the queued invalidations.
         _waiting.Enqueue(Invalidate(null));
         _waitingBytes = _waiting.Count * EachKey;
     }
@@ -281,7 +290,7 @@ internal sealed class ClientPushes(RespConnection connection, Action wake) : IKe
         _held = now;
     }
 
-    // As Redis has it: null stands for all keys.
+    // Creates an invalidation message. As in Redis, a null key invalidates all keys.
     private static Answer Invalidate(byte[]? key) =>
         writer =>
         {

@@ -1,30 +1,34 @@
-// KeyWatches.cs - watches keys for the clients of one server: one watch for each prefix, however many follow it.
 using Firecloud.Client;
 using Firecloud.Protocol;
 using Firecloud.Transport.Timing;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Who is told what changes. Called on any thread, one call after the other for each prefix; must not wait.</summary>
+/// <summary>
+/// Receives the change events for a set of key prefixes. Callbacks can run on any thread, are serialized per prefix, and must not
+/// block.
+/// </summary>
 internal interface IKeyFollower
 {
-    /// <summary>It has gone, and follows nothing any more.</summary>
+    /// <summary>True if the subscriber has disconnected and must not be given new prefixes.</summary>
     bool HasLeft { get; }
 
-    /// <summary>The name of its user, all of whose connections have one share of the prefixes.</summary>
+    /// <summary>Gets the name of the subscriber's user. All connections of a user share one quota of watched prefixes.</summary>
     string User { get; }
 
-    /// <summary>Something has changed, or may have been missed.</summary>
-    /// <param name="prefix">Of the keys that are followed.</param>
-    /// <param name="told">What.</param>
+    /// <summary>Handles a watch event, which reports a changed key or a gap in which changes may have been missed.</summary>
+    /// <param name="prefix">The key prefix of the watch that produced the event.</param>
+    /// <param name="told">The watch event.</param>
     void OnTold(string prefix, in WatchEvent told);
 
-    /// <summary>Closes the follower's connection because an event could not be delivered.</summary>
+    /// <summary>Closes the subscriber's connection because an event could not be delivered.</summary>
     /// <param name="reason">The reason, for the log.</param>
     void Disconnect(string reason);
 }
 
-/// <summary>The watches of one server.</summary>
+/// <summary>
+/// Manages the key watches of one Redis protocol server. All clients that subscribe to the same prefix share a single watch.
+/// </summary>
 /// <param name="client">Reads from the local node, or from other nodes while the local node cannot serve.</param>
 /// <param name="time">The clock that measures how long a released prefix still counts against a quota.</param>
 /// <param name="warn">Logs the reason why a watch failed.</param>
@@ -34,23 +38,23 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
     private const int MostOfOne = 64;
     private static readonly TimeSpan Pause = TimeSpan.FromSeconds(1);
 
-    // Fail the watch when it stalls, so that its followers receive a gap. A partitioned node receives no changes, and its
-    // followers would otherwise continue to trust stale caches.
+    // Fail the watch when it stalls, so that its subscribers receive a gap. A partitioned node receives no changes, and its
+    // subscribers would otherwise continue to trust stale caches.
     private static readonly WatchOptions Options = new() { OnlyChanges = true, OnStall = WatchOptions.FailOnStall };
 
     private readonly Lock _lock = new();
     private readonly Dictionary<string, KeyWatch> _byPrefix = [];
 
-    // For each follower, maps each of its prefixes to the requester whose quota the prefix counts against.
+    // For each subscriber, maps each of its prefixes to the requester whose quota the prefix counts against.
     private readonly Dictionary<IKeyFollower, Dictionary<string, Requester>> _taken = [];
     private readonly UserPrefixes _shares = new(MostPrefixes);
     private readonly CancellationTokenSource _stopping = new();
 
     /// <summary>
-    /// Adds prefixes to a follower and waits until their watches are established. The follower keeps its other prefixes. Call
+    /// Adds prefixes to a subscriber and waits until their watches are established. The subscriber keeps its other prefixes. Call
     /// <see cref="Retain"/> afterwards to release the prefixes that turn out to be unused.
     /// </summary>
-    /// <param name="follower">The follower.</param>
+    /// <param name="follower">The subscriber that receives the events.</param>
     /// <param name="prefixes">The key prefixes to add.</param>
     /// <returns>The error for the client, or null if every later change or a gap will be reported.</returns>
     public async Task<string?> FollowAsync(IKeyFollower follower, IReadOnlySet<string> prefixes)
@@ -83,10 +87,10 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
             : null;
     }
 
-    /// <summary>Releases all prefixes of a follower.</summary>
+    /// <summary>Releases all prefixes of a subscriber.</summary>
     public void Leave(IKeyFollower follower) => Retain(follower, new HashSet<string>());
 
-    /// <summary>Releases all prefixes of a follower except the given ones.</summary>
+    /// <summary>Releases all prefixes of a subscriber except the given ones.</summary>
     public void Retain(IKeyFollower follower, IReadOnlySet<string> prefixes)
     {
         lock (_lock)
@@ -133,7 +137,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
 
         public void Add(IKeyFollower follower) => _followers = [.. _followers, follower];
 
-        /// <returns>False when nobody is left.</returns>
+        /// <returns>True if the watch still has subscribers.</returns>
         public bool Remove(IKeyFollower follower) => (_followers = [.. _followers.Where(f => f != follower)]).Length > 0;
 
         public void Stop()
@@ -145,7 +149,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
         private static TaskCompletionSource<string?> NewAttempt() => new(TaskCreationOptions.RunContinuationsAsynchronously);
 
 #pragma warning disable CA1031 // Catch all exceptions: if the loop ended, subscribed clients would silently miss changes.
-        // The loop runs while the watch has followers. It reports each failure as a gap and restarts the watch.
+        // The loop runs while the watch has subscribers. It reports each failure as a gap and restarts the watch.
         private async Task RunAsync(Func<FirecloudClient> client, string prefix, Action<string>? warn, CancellationToken stop)
         {
             for (var hasFailed = false; !stop.IsCancellationRequested; hasFailed = true)
@@ -155,7 +159,7 @@ internal sealed class KeyWatches(Func<FirecloudClient> client, TimeProvider time
                     await foreach (var told in client().WatchAsync(prefix, Options, stop))
                     {
                         // The watch has recovered from a failure that was already reported as a gap. Report another gap, because
-                        // followers may have cached keys while the watch was down.
+                        // subscribers may have cached keys while the watch was down.
                         if (hasFailed)
                             Tell(prefix, Gap);
                         hasFailed = false;

@@ -1,41 +1,44 @@
-// ClientInput.cs - what comes from one client, and how much of it a stranger may send: somebody who has not logged in yet.
-//
-// Kestrel reads on by itself until a client has MaxReadAhead waiting, which is more than a stranger may send. So while a stranger
-// waits for something, its input is read on: then it is known how much there is, and whether the client is still there.
+// Kestrel buffers up to MaxReadAhead bytes per connection, which is more than an unauthenticated client may send. While such a
+// client waits for a result, this class therefore keeps reading its input, in order to enforce the limit and to detect a
+// disconnect.
 using System.Buffers;
 using System.IO.Pipelines;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>The bytes of one client.</summary>
-/// <param name="pipe">Where they come from.</param>
+/// <summary>Reads the input of one client and limits how much the client can send before it authenticates.</summary>
+/// <param name="pipe">The input pipe of the connection.</param>
 internal sealed class ClientInput(PipeReader pipe)
 {
-    /// <summary>Bytes that a client may send before it has logged in.</summary>
+    /// <summary>The maximum number of bytes that a client may send before it authenticates.</summary>
     public const int MaxOfStrangers = 16 * 1024;
 
     /// <summary>
-    /// Bytes that the system's thread takes from a client's socket before anybody asks for them: they are in nobody's count.
+    /// The maximum number of bytes that Kestrel reads ahead from a client's socket. These bytes are not counted toward any memory
+    /// limit.
     /// </summary>
     public const int MaxReadAhead = RespMemory.Step;
 
-    private long _taken; // of a stranger, by the parser
-    private long _readOn; // bytes that were looked at while the client waited: the pipe wants to hear of them again
+    private long _taken; // The number of bytes that the parser consumed while the client was unauthenticated.
+    // The number of unconsumed bytes examined by read-ahead. The pipe requires later calls to report them as examined.
+    private long _readOn;
 
     /// <summary>
-    /// Waits for bytes that were not looked at yet. Where the answer is cancelled, those that are there are to be looked at
-    /// again.
+    /// Waits for input that has not been examined yet. If the result is marked as canceled, the caller must parse the buffered
+    /// bytes again.
     /// </summary>
     public ValueTask<ReadResult> ReadAsync() => pipe.ReadAsync();
 
-    /// <summary>Ends a wait for bytes, or the next one; from any thread.</summary>
+    /// <summary>Cancels the pending read, or the next read if none is pending. This method is thread-safe.</summary>
     public void Wake() => pipe.CancelPendingRead();
 
-    /// <summary>Gives back what the parser took.</summary>
-    /// <param name="all">As it was read.</param>
-    /// <param name="rest">What the parser left.</param>
-    /// <param name="hasMore">The rest may hold whole commands; else it is not looked at again before more has come.</param>
-    /// <param name="isStranger">What was taken counts.</param>
+    /// <summary>Advances the pipe past the bytes that the parser consumed.</summary>
+    /// <param name="all">The buffer that the read returned.</param>
+    /// <param name="rest">The part of the buffer that the parser did not consume.</param>
+    /// <param name="hasMore">
+    /// True if the remainder may contain complete commands. If false, the next read waits for new input.
+    /// </param>
+    /// <param name="isStranger">True if the client is unauthenticated, so that the consumed bytes count toward its limit.</param>
     public void Advance(in ReadOnlySequence<byte> all, in ReadOnlySequence<byte> rest, bool hasMore, bool isStranger)
     {
         var seen = 0L;
@@ -55,15 +58,17 @@ internal sealed class ClientInput(PipeReader pipe)
             pipe.CancelPendingRead();
     }
 
-    /// <summary>True when a stranger has sent more than it may.</summary>
-    /// <param name="waiting">Bytes that wait to be taken.</param>
+    /// <summary>Returns true if an unauthenticated client has sent more bytes than it is allowed to.</summary>
+    /// <param name="waiting">The number of buffered bytes that the parser has not consumed yet.</param>
     public bool IsTooMuch(long waiting) => _taken + waiting > MaxOfStrangers;
 
-    /// <summary>The client has logged in, or out: it begins anew.</summary>
+    /// <summary>Resets the count of unauthenticated bytes after the client logs in or out.</summary>
     public void Forget() => _taken = 0;
 
-    /// <summary>Waits for something on behalf of a stranger, and reads on meanwhile.</summary>
-    /// <param name="wait">What to wait for. Its token is cancelled when the client goes, or sends more than it may.</param>
+    /// <summary>Awaits an operation for an unauthenticated client while continuing to read the client's input.</summary>
+    /// <param name="wait">
+    /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit.
+    /// </param>
     public async Task<T> WhileReadingAsync<T>(Func<CancellationToken, Task<T>> wait)
     {
         using var gone = new CancellationTokenSource();
@@ -79,7 +84,8 @@ internal sealed class ClientInput(PipeReader pipe)
         {
             pipe.CancelPendingRead();
             await reading;
-            pipe.CancelPendingRead(); // what came meanwhile is looked at again at once
+            // Make the next read return immediately, so that input that arrived in the meantime is parsed.
+            pipe.CancelPendingRead();
         }
     }
 

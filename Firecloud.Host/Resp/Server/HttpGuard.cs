@@ -2,14 +2,18 @@ using System.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Tells requests of HTTP from commands. A web page can make a browser send any text to a port of its user's machine;
-/// what follows the first lines would run as commands. Redis ends such connections too, by the names POST and Host:.</summary>
+/// <summary>
+/// Detects HTTP requests on the Redis port to prevent cross-protocol scripting. A web page can make a browser send a request to a
+/// local port, and the request body would then run as Redis commands. Redis also closes such connections when it sees POST or
+/// Host:.
+/// </summary>
 internal static class HttpGuard
 {
     /// <summary>
-    /// True for a line of HTTP: <c>POST …</c>, <c>Host: …</c>, or <c>METHOD path HTTP/1.1</c> where that is no command that runs.
+    /// Returns true if the command looks like a line of an HTTP request: <c>POST …</c>, <c>Host: …</c>, or a <c>METHOD path
+    /// HTTP/1.1</c> line that is not also a valid command.
     /// </summary>
-    /// <param name="arguments">A command, its name first.</param>
+    /// <param name="arguments">The command name followed by its arguments.</param>
     public static bool IsHttp(byte[][] arguments)
     {
         var name = arguments[0];

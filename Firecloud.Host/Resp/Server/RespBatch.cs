@@ -1,32 +1,36 @@
-// RespBatch.cs - the operations of one read buffer: they go to the coordinator in one message and run at the same time, except
-// that those of one key run one after the other, in the client's order. So a client that does not wait for answers sees its own
-// writes, as at Redis.
+// A batch holds the operations parsed from one read buffer. They are submitted to the coordinator in one message and run
+// concurrently, except that operations on the same key run sequentially in the client's order. A pipelining client therefore sees
+// its own writes, as in Redis.
 //
-// JOINED   gets of one key with nothing between them are one get. Of plain puts of one key with nothing between them only the
-//          last is sent: all of them were asked for before any was answered, so they may take effect at one moment, in their
-//          order, where nobody sees the values between. What becomes of the one that is sent became of all: done, refused or
-//          unknown. Of increments in one direction only the sum is sent: from what it comes to each one's result follows. Where
-//          it leaves the range of numbers, the first ones may not: then each is sent by itself.
-// THREADS  built by the connection; completed by the coordinator's thread; read by the connection when all are done.
+// Consecutive operations of the same kind on one key are coalesced. Consecutive gets become a single get. Of consecutive plain
+// puts, only the last is sent. This is linearizable, because all of the puts were issued before any of them completed, so they
+// may take effect in order at a single instant. All coalesced operations share the outcome (done, refused or unknown) of the
+// operation that was sent.
+//
+// Consecutive increments with the same sign are sent as their sum, and the individual results are derived from the final value.
+// If the sum overflows, each increment is sent separately, because the first few may still succeed.
+//
+// The connection builds the batch, the coordinator's thread completes the requests, and the connection reads the results after
+// all requests have completed.
 using System.Runtime.InteropServices;
 using Firecloud.Actors.Node;
 using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>One operation of a client's command.</summary>
+/// <summary>A single store operation that is issued on behalf of a Redis command.</summary>
 internal sealed class RespRequest : PendingRequest
 {
     private readonly RespBatch _batch;
     private readonly CommandSpec _spec;
-    private long _delta; // of an increment, without those joined
+    private long _delta; // The amount of this increment alone, excluding coalesced increments.
     private bool _isSum;
 
-    /// <param name="batch">To which it belongs.</param>
-    /// <param name="spec">The command.</param>
-    /// <param name="key">The key.</param>
-    /// <param name="operation">What to do.</param>
-    /// <param name="timeoutMs">Time to answer, once it is sent.</param>
+    /// <param name="batch">The batch that the request belongs to.</param>
+    /// <param name="spec">The command that issued the request.</param>
+    /// <param name="key">The key to operate on.</param>
+    /// <param name="operation">The operation to perform on the key.</param>
+    /// <param name="timeoutMs">The timeout in milliseconds, measured from when the request is sent.</param>
     public RespRequest(RespBatch batch, CommandSpec spec, Key key, Operation operation, int timeoutMs)
         : base(key, operation, timeoutMs)
     {
@@ -35,21 +39,23 @@ internal sealed class RespRequest : PendingRequest
         _delta = operation.Delta;
     }
 
-    /// <summary>The answer, once the batch is done.</summary>
+    /// <summary>Gets the result of the operation. The result is valid after the batch has completed.</summary>
     public OperationResult Result { get; private set; }
 
-    /// <summary>It was done, and did what it says.</summary>
+    /// <summary>True if the operation completed and was applied.</summary>
     public bool Applied => Result is { Kind: ResultKind.Done, Outcome: Outcome.Applied };
 
-    /// <summary>Why it was refused, or may or may not have been done; else null.</summary>
+    /// <summary>Gets the Redis error if the operation was refused or its outcome is unknown, or null if it completed.</summary>
     public string? Failure => Result.Kind == ResultKind.Done ? null : RespErrors.Of(_spec.Name, Result);
 
     /// <summary>
-    /// The same, or that the value is not of the kind that the command works with: the error for the client, or null.
+    /// Gets the error for the client, or null if there is none. This is <see cref="Failure"/>, or WRONGTYPE if the key holds a
+    /// different type than the command requires.
     /// </summary>
     public string? Error => Failure ?? (HasWrongKind ? RespErrors.WrongKind : null);
 
-    // A write is refused by the owner. What adds numbers is refused so, too, where a value of the right kind is no number.
+    // The owner reports a write to a value of the wrong type as NotANumber. Increments get the same outcome if the value has the
+    // right type but is not numeric, so the two cases must be distinguished.
     private bool HasWrongKind
     {
         get
@@ -64,16 +70,19 @@ internal sealed class RespRequest : PendingRequest
         }
     }
 
-    /// <summary>The one of its key that is sent once this one is done.</summary>
+    /// <summary>The next request for the same key, which is sent after this request completes.</summary>
     public RespRequest? Next { get; set; }
 
-    /// <summary>One that is answered as this one is, without being sent.</summary>
+    /// <summary>
+    /// The next request in the chain of coalesced requests, which share this request's result instead of being sent.
+    /// </summary>
     public RespRequest? Joined { get; set; }
 
     /// <summary>
-    /// A get, a put that says nothing of what was there, or an increment: several in a row come to the same as one.
+    /// Returns true if this request can be coalesced with the previous one. Gets, puts that do not return the previous value, and
+    /// increments with the same sign can be coalesced.
     /// </summary>
-    /// <param name="before">Of the same key, the one before it.</param>
+    /// <param name="before">The previous request for the same key.</param>
     public bool MayJoin(RespRequest before) =>
         Operation.Kind == before.Operation.Kind
         && Operation.Kind switch
@@ -84,8 +93,10 @@ internal sealed class RespRequest : PendingRequest
             _ => false,
         };
 
-    /// <summary>It is sent, for itself and for those before it.</summary>
-    /// <param name="before">One that it <see cref="MayJoin"/>, with those joined to it.</param>
+    /// <summary>Coalesces the previous request into this one, so that only this request is sent.</summary>
+    /// <param name="before">
+    /// The previous request, including any requests already coalesced into it. <see cref="MayJoin"/> must be true for it.
+    /// </param>
     public void TakePlaceOf(RespRequest before)
     {
         Joined = before;
@@ -94,10 +105,10 @@ internal sealed class RespRequest : PendingRequest
             Operation = Operation.Increment(Operation.Delta + before.Operation.Delta);
     }
 
-    /// <summary>Answers it without sending it. Before the batch runs.</summary>
+    /// <summary>Refuses the request without sending it. Call this method only before the batch runs.</summary>
     public void Refuse(string why) => Result = OperationResult.Refused(RefusalReason.BadRequest, why);
 
-    /// <summary>It was run as part of another operation, which came to this.</summary>
+    /// <summary>Sets the result of a request that was evaluated as part of a transaction instead of being sent.</summary>
     public void Settle(in OperationResult result) => Result = result;
 
     /// <inheritdoc/>
@@ -127,7 +138,7 @@ internal sealed class RespRequest : PendingRequest
         _batch.OnDone(done);
     }
 
-    // The sum was out of range. Each is answered by one of its own.
+    // Resends coalesced increments individually after their sum caused an overflow.
     private void SendOneByOne()
     {
         var (next, count) = (Next, 0);
@@ -146,16 +157,19 @@ internal sealed class RespRequest : PendingRequest
         _batch.SendMore(next!, count);
     }
 
-    // Neither leaves the range where the sum does not.
+    // Returns true if both increments have the same sign and their sum does not overflow. Then no intermediate value can overflow
+    // unless the final value does.
     private static bool IsOneWay(long delta, long other) =>
         (delta >= 0) == (other >= 0) && (unchecked(delta + other) >= 0) == (delta >= 0);
 }
 
-/// <summary>Operations that run together.</summary>
-/// <param name="node">The node that takes them.</param>
-/// <param name="mostBytes">Bytes of values that are kept: with more the client is cut off, and what comes then is not held until
-/// it is.</param>
-/// <param name="holder">Who holds them.</param>
+/// <summary>A batch of pipelined operations from one client, which are submitted together.</summary>
+/// <param name="node">The node that executes the operations.</param>
+/// <param name="mostBytes">
+/// The maximum total size of the returned values, in bytes. Beyond this limit, further values are discarded and the client is
+/// disconnected.
+/// </param>
+/// <param name="holder">The client's memory account, which is charged for the returned values.</param>
 internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder holder)
 {
     private readonly List<RespRequest> _first = [];
@@ -165,13 +179,13 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
     private int _open;
     private long _bytes;
 
-    /// <summary>Operations in it.</summary>
+    /// <summary>Gets the number of operations in the batch.</summary>
     public int Count { get; private set; }
 
-    /// <summary>Bytes of the values that came back.</summary>
+    /// <summary>Gets the total size of the returned values, in bytes.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>Adds an operation.</summary>
+    /// <summary>Adds a request to the batch, and coalesces it with the previous request for the same key if possible.</summary>
     public void Add(RespRequest request)
     {
         Count++;
@@ -201,8 +215,10 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
         }
     }
 
-    /// <summary>Runs them.</summary>
-    /// <returns>A task that ends when all are done; cancelled where the batch is abandoned.</returns>
+    /// <summary>Submits the operations of the batch to the node.</summary>
+    /// <returns>
+    /// A task that completes when all operations have completed. The task is canceled if the batch is abandoned.
+    /// </returns>
     public Task RunAsync()
     {
         if (Count == 0)
@@ -214,19 +230,19 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
         if (_first.Count == 1)
             node.Submit(_first[0]);
         else
-            // Not the list itself: it is cleared when all are done, and the node may still be reading it
+            // Submit a copy, because the list is cleared when the batch completes, and the node may still be iterating over it.
             node.Submit(_first.ToArray());
         return done.Task;
     }
 
-    /// <summary>Nobody waits for this batch, or a later one, any more; from any thread.</summary>
+    /// <summary>Cancels the wait for the current batch and for all later batches. This method is thread-safe.</summary>
     public void Abandon()
     {
         _isAbandoned = true;
         _done?.TrySetCanceled();
     }
 
-    /// <summary>Makes it ready for the next ones: none of its values is needed any more.</summary>
+    /// <summary>Resets the batch for reuse and releases the memory that was charged for its values.</summary>
     public void Clear()
     {
         Count = 0;
@@ -238,9 +254,9 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
 
     internal void Send(RespRequest request) => node.Submit(request);
 
-    /// <summary>Sends one that was not counted yet.</summary>
-    /// <param name="first">The others of its key follow it.</param>
-    /// <param name="count">All that were not.</param>
+    /// <summary>Sends a chain of additional requests that are not yet included in the pending count.</summary>
+    /// <param name="first">The first request of the chain. The others are sent in order as each one completes.</param>
+    /// <param name="count">The number of additional requests.</param>
     internal void SendMore(RespRequest first, int count)
     {
         Interlocked.Add(ref _open, count);
@@ -259,7 +275,8 @@ internal sealed class RespBatch(FirecloudNode node, long mostBytes, RespHolder h
             _done!.TrySetResult();
     }
 
-    // Operations of one key so far: where the first that is sent stands in the list, and the last two that are sent.
+    // The state of one key's request chain: the index of its first request in the list of initial requests, and its last two
+    // requests.
     private struct KeyUse
     {
         public int Place;

@@ -1,8 +1,9 @@
-// RespConnection.cs - one client: reads what came, runs it as one batch, answers in order, flushes once; then reads again.
+// The connection reads the available input, runs the parsed commands as one batch, writes the responses in order, flushes, and
+// then reads again. Nothing is read while a batch runs, so TCP flow control slows down a client that sends too fast.
 //
-// MEMORY   at most max-pipeline operations under way, one command of max-query-buffer half read, and answers of max-output: more
-//          ends the connection. While a batch runs nothing is read, so a client that sends faster than it is served waits in TCP.
-//          Of a client that has not logged in: ClientInput. Of all clients together: RespMemory.
+// Per client, memory is limited to max-pipeline in-flight operations, one partially read command of max-query-buffer bytes, and
+// max-output bytes of responses. Exceeding a size limit closes the connection. ClientInput limits unauthenticated clients
+// further, and RespMemory limits all clients together.
 using System.Buffers;
 using System.IO.Pipelines;
 using Firecloud.Actors.Settings;
@@ -12,13 +13,13 @@ using Microsoft.AspNetCore.Connections.Features;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Serves one client.</summary>
+/// <summary>Serves one Redis protocol client connection.</summary>
 internal sealed class RespConnection
 {
     private const int FlushAt = 64 * 1024;
 
-    // A client that takes less in output-timeout takes nothing: else one that takes a byte now and then would keep max-output for
-    // ever.
+    // The minimum number of bytes that a client must read per output-timeout. Without this minimum, a client that reads one byte
+    // at a time could hold max-output bytes indefinitely.
     private const long LeastTaken = 64 * 1024;
 
     private readonly ConnectionContext _context;
@@ -32,8 +33,8 @@ internal sealed class RespConnection
     private (byte[] Name, CommandSpec? Spec) _last = ([], null);
     private bool _closing;
 
-    // Bytes that it holds: what it sent, what waits for EXEC, what a command keeps for its answer, and answers that it has not
-    // taken.
+    // The bytes charged to this client: unprocessed input, commands queued for EXEC, data that a command retains for its
+    // response, and output that the client has not read yet.
     private long _sent;
     private long _queued;
     private long _kept;
@@ -56,41 +57,43 @@ internal sealed class RespConnection
 
     public RespBatch Batch { get; }
 
-    /// <summary>What it is told without asking.</summary>
+    /// <summary>Gets the client's subscriptions and queued push messages.</summary>
     public ClientPushes Pushes { get; }
 
-    /// <summary>What it holds of the memory that all clients share.</summary>
+    /// <summary>Gets the account that tracks this client's share of the memory limit for all clients.</summary>
     public RespHolder Holder { get; }
 
-    /// <summary>It was ended from outside, and is going.</summary>
+    /// <summary>True if the connection has been aborted and is closing.</summary>
     public bool IsAborted { get; private set; }
 
-    /// <summary>Nothing of it is under way: it may be idle.</summary>
+    /// <summary>True if the connection is waiting for input and has no command in flight.</summary>
     public bool IsWaiting { get; private set; }
 
-    /// <summary>Ends the connection after this answer.</summary>
+    /// <summary>Closes the connection after the current response has been written.</summary>
     public void Close() => _closing = true;
 
-    /// <summary>Ends the connection at once, from any thread.</summary>
-    /// <param name="why">For the log.</param>
+    /// <summary>Aborts the connection immediately. This method is thread-safe.</summary>
+    /// <param name="why">The reason for the abort, which is logged.</param>
     public void Abort(string why)
     {
         IsAborted = true;
-        _context.Abort(new ConnectionAbortedException(why)); // ends what waits for the client
-        Batch.Abandon(); // and what waits for the node
+        _context.Abort(new ConnectionAbortedException(why)); // Ends any wait for the client.
+        Batch.Abandon(); // Ends any wait for the node.
     }
 
-    /// <summary>A command that runs by itself keeps so much for its answer, until that is written.</summary>
-    /// <param name="bytes">All of it.</param>
-    /// <returns>False: the client is cut off, and the command is to end.</returns>
+    /// <summary>
+    /// Charges the client for the memory that an exclusively running command retains until its response is written.
+    /// </summary>
+    /// <param name="bytes">The total number of bytes that the command retains.</param>
+    /// <returns>False if the client has been evicted, in which case the command must stop.</returns>
     public bool Keep(long bytes) => Holder.Hold(ref _kept, bytes);
 
-    /// <summary>Commands that wait for EXEC take so much.</summary>
-    /// <param name="bytes">All of them.</param>
+    /// <summary>Charges the client for the memory of the commands that are queued for EXEC.</summary>
+    /// <param name="bytes">The total size of the queued commands, in bytes.</param>
     public void KeepQueued(long bytes) => Holder.Hold(ref _queued, bytes);
 
-    /// <summary>The client is this user from now on.</summary>
-    /// <returns>The error where it can't be, which also ends the connection; else null.</returns>
+    /// <summary>Marks the connection as authenticated as the given user.</summary>
+    /// <returns>Null on success. If the client limit has been reached, returns an error and closes the connection.</returns>
     public string? LogIn(Principal user)
     {
         if (!Server.Places.TryLogIn(_place))
@@ -106,7 +109,7 @@ internal sealed class RespConnection
         return null;
     }
 
-    /// <summary>The client is told nothing any more that it does not ask for.</summary>
+    /// <summary>Ends all of the client's subscriptions, tracking and watches.</summary>
     public Task EndPushesAsync()
     {
         Pushes.End();
@@ -114,7 +117,7 @@ internal sealed class RespConnection
         return Task.CompletedTask;
     }
 
-    /// <summary>The client is nobody from now on.</summary>
+    /// <summary>Returns the connection to the unauthenticated state.</summary>
     public void LogOut()
     {
         Session.User = null;
@@ -122,12 +125,15 @@ internal sealed class RespConnection
         Server.LogOut(_place);
     }
 
-    /// <summary>Waits for something that a client asked for before it has logged in.</summary>
-    /// <param name="wait">Its token is cancelled when the client goes, or sends more than a stranger may.</param>
+    /// <summary>Awaits an operation, such as a password check, that may run before the client has authenticated.</summary>
+    /// <param name="wait">
+    /// The operation to await. Its token is canceled if the client disconnects or exceeds the input limit for unauthenticated
+    /// clients.
+    /// </param>
     public Task<T> WhileReadingAsync<T>(Func<CancellationToken, Task<T>> wait) =>
         Session.User is null ? _input.WhileReadingAsync(wait) : wait(_context.ConnectionClosed);
 
-    /// <summary>Serves the client until it goes.</summary>
+    /// <summary>Serves the client until the connection closes.</summary>
     public async Task RunAsync()
     {
         try
@@ -136,10 +142,12 @@ internal sealed class RespConnection
         }
         finally
         {
-            // Of what was under way when the connection ended nobody knows whether it was done; it was asked for.
+            // Commands that were in flight when the connection closed may have been applied, so they are audited with an unknown
+            // outcome.
             foreach (var (call, _) in _answers)
                 Server.Audit.Note(call, RespErrors.NeverAnswered);
-            // The node may hold the batch for as long as one of its operations is under way.
+            // Release everything explicitly, because the node keeps a reference to the batch while any of its operations is in
+            // flight.
             Pushes.Leave();
             Server.Watches.Leave(Pushes);
             Holder.Leave();
@@ -149,7 +157,8 @@ internal sealed class RespConnection
         }
     }
 
-    // From another thread: whatever the connection waits for ends, and then it sees that it was cut off.
+    // Called on another thread when the client is evicted. It cancels every wait of the connection, which then notices the
+    // eviction.
     private void CutOff()
     {
         _cut.Cancel();
@@ -177,7 +186,8 @@ internal sealed class RespConnection
             {
                 if (cut is null)
                 {
-                    // As a rule only the batch is waited for: here, where waiting allocates nothing.
+                    // Usually only the batch completes asynchronously. Awaiting it in this long-running method avoids an
+                    // allocation per batch.
                     await ExecuteAsync();
                     await Batch.RunAsync();
                     await AnswerAsync();
@@ -205,10 +215,10 @@ internal sealed class RespConnection
         }
     }
 
-    /// <returns>True when it stopped at the bound, so that the buffer may hold more commands.</returns>
+    /// <returns>True if parsing stopped at the command limit, so that the buffer may contain more commands.</returns>
     private bool Parse(ref ReadOnlySequence<byte> buffer, bool isStranger)
     {
-        // A password changes what is allowed to the commands behind it.
+        // Parse one command at a time before authentication, because a login changes the limits for the commands that follow.
         var most = isStranger ? 1 : Server.Settings.MaxPipeline;
         _parser.IsStranger = isStranger;
         while (_commands.Count < most)
@@ -218,7 +228,7 @@ internal sealed class RespConnection
             _commands.Add(command);
             if (!HttpGuard.IsHttp(command))
                 continue;
-            // Nothing of it runs, nor what came with it.
+            // Discard the HTTP request and every command that arrived with it.
             _commands.Clear();
             _closing = true;
             Server.WarnOfHttp(Session);
@@ -271,10 +281,11 @@ internal sealed class RespConnection
         _commands.Clear();
     }
 
-    // Not in the loop: each command would pay for the closure.
+    // This is a separate method because a lambda in the command loop would allocate a closure for every command.
     private static Answer Refusal(string error) => writer => writer.Error(error);
 
-    // The parser gives one array to commands of one name that follow each other.
+    // The parser reuses one name array for consecutive commands with the same name, so a reference comparison can skip the
+    // lookup.
     private CommandSpec? Find(byte[] name)
     {
         if (!ReferenceEquals(name, _last.Name))
@@ -295,14 +306,15 @@ internal sealed class RespConnection
         {
             _closing = true;
             throw new ConnectionAbortedException(
-                $"The answers have {Batch.Bytes} bytes of values; at most {Server.Settings.MaxOutputBytes} are kept for one client "
-                    + "(firecloud.resp.max-output). Ask for fewer keys at a time."
+                $"The responses contain {Batch.Bytes} bytes of values, but the limit per client is {Server.Settings.MaxOutputBytes} "
+                    + "(firecloud.resp.max-output). Request fewer keys at a time."
             );
         }
         while (_answers.TryDequeue(out var next))
         {
             Write(next.Call, next.Answer);
-            // All values are in the output now, and are not held twice while the client takes it.
+            // All values have been copied to the output. Release them now, so that they are not counted twice while the client
+            // reads.
             if (_answers.Count == 0)
                 Batch.Clear();
             if (_writer.Written >= FlushAt)
@@ -310,7 +322,7 @@ internal sealed class RespConnection
         }
     }
 
-    // Of one that was cut off not every value was kept: nothing is answered any more.
+    // No further responses may be written for an evicted client, because some of its values may have been discarded.
     private void ThrowIfCut()
     {
         if (Holder.IsCut)
@@ -344,13 +356,13 @@ internal sealed class RespConnection
     }
 
     private Task<FlushResult> TakenAsync(Task<FlushResult> flush) =>
-        // It may have ended its own side, and wait for the answers
+        // The client may have closed its sending side and still be waiting for the responses.
         Session.User
             is null
             ? _input.WhileReadingAsync(gone => TakenAsync(flush, gone))
             : TakenAsync(flush, _cut.Token);
 
-    // A client that does not take its answers is cut off; one that takes them slowly is not.
+    // Waits for a flush to complete. A slow client is tolerated, but a client that stops reading is disconnected.
     private async Task<FlushResult> TakenAsync(Task<FlushResult> flush, CancellationToken gone)
     {
         var socket = _context.Features.Get<IConnectionSocketFeature>()?.Socket;
@@ -367,7 +379,7 @@ internal sealed class RespConnection
                 {
                     _closing = true;
                     throw new ConnectionAbortedException(
-                        $"The client took no answers for {Server.Settings.OutputTimeoutMs} ms (firecloud.resp.output-timeout)."
+                        $"The client stopped reading responses for {Server.Settings.OutputTimeoutMs} ms (firecloud.resp.output-timeout)."
                     );
                 }
                 arrived = now;
@@ -375,7 +387,7 @@ internal sealed class RespConnection
             catch (OperationCanceledException) when (Holder.IsCut)
             {
                 _closing = true;
-                // Its answers fill the memory: they go with the connection
+                // Abort the connection, because that is the only way to free the unread responses.
                 throw new ConnectionAbortedException(RespErrors.MemoryUsedUp);
             }
         }

@@ -1,6 +1,6 @@
 namespace Firecloud.Host.Resp;
 
-/// <summary>What the server counted, for INFO.</summary>
+/// <summary>The statistics of the Redis protocol server, which the INFO command reports.</summary>
 internal sealed class RespCounters
 {
     private long _connections;
@@ -10,22 +10,24 @@ internal sealed class RespCounters
     private long _output;
     private long _evicted;
 
-    /// <summary>Connections taken.</summary>
+    /// <summary>Gets the total number of accepted connections.</summary>
     public long Connections => Interlocked.Read(ref _connections);
 
-    /// <summary>Commands read, wrong ones included.</summary>
+    /// <summary>Gets the total number of commands received, including invalid commands.</summary>
     public long Commands => Interlocked.Read(ref _commands);
 
-    /// <summary>Connections not taken.</summary>
+    /// <summary>Gets the total number of rejected connections.</summary>
     public long Rejected => Interlocked.Read(ref _rejected);
 
-    /// <summary>Connections ended because what came was no command.</summary>
+    /// <summary>Gets the number of connections that were closed because of a protocol error.</summary>
     public long ProtocolErrors => Interlocked.Read(ref _protocolErrors);
 
-    /// <summary>Bytes of answers.</summary>
+    /// <summary>Gets the total number of bytes written to clients.</summary>
     public long Output => Interlocked.Read(ref _output);
 
-    /// <summary>Clients cut off because all together held too much.</summary>
+    /// <summary>
+    /// Gets the number of clients that were disconnected because the memory limit for all clients was exceeded.
+    /// </summary>
     public long Evicted => Interlocked.Read(ref _evicted);
 
     public void CountConnection() => Interlocked.Increment(ref _connections);

@@ -1,32 +1,33 @@
-// RespMemory.cs - what all clients together may hold of the node's memory. While there is room nobody is touched. When there is
-// none, the user who holds most, at that address where it holds most, loses the connection that holds most, and so on until there
-// is room. So who fills the memory harms itself, and has no more of it by opening more connections.
+// When the clients together exceed the memory limit, connections are evicted until the usage is within the limit again. The
+// victim is the largest connection, at the address with the highest usage, of the user with the highest usage. A user who
+// exhausts the memory therefore harms only their own connections, and gains nothing by opening more of them.
 //
-// COUNTED  whole steps of 64 KiB of each thing that a client holds: input that waits or is under way, values that came back for
-//          its answers, answers that it has not taken. Whoever holds less touches nothing that clients share.
-// THREADS  a client's holder is changed by its connection and by those who complete its operations; its end is told by another
-//          thread.
+// Each kind of usage (buffered input, values for pending responses, unread output) is counted in multiples of 64 KiB, rounded
+// down. A client that stays below 64 KiB never accesses the shared state.
+//
+// A client's account is updated by its connection and by the threads that complete its operations. The eviction callback runs on
+// a thread pool thread.
 using System.Net;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>The bound that all clients share.</summary>
-/// <param name="limit">Bytes.</param>
+/// <summary>Enforces the memory limit that all Redis protocol clients of a node share.</summary>
+/// <param name="limit">The memory limit, in bytes.</param>
 internal sealed class RespMemory(long limit)
 {
-    /// <summary>Bytes that are counted at a time.</summary>
+    /// <summary>The granularity of memory accounting, in bytes.</summary>
     public const int Step = 64 * 1024;
 
     private readonly Lock _lock = new();
     private readonly Dictionary<(string User, IPAddress From), HolderGroup> _groups = [];
     private long _bytes;
 
-    /// <summary>Bytes that clients hold, in whole steps.</summary>
+    /// <summary>Gets the total number of bytes charged to clients, which is a multiple of <see cref="Step"/>.</summary>
     public long Bytes => Interlocked.Read(ref _bytes);
 
-    /// <summary>A client holds more, or less.</summary>
-    /// <param name="holder">The client.</param>
-    /// <param name="bytes">The difference, whole steps.</param>
+    /// <summary>Adjusts a client's memory usage, and evicts clients if the total then exceeds the limit.</summary>
+    /// <param name="holder">The client's memory account.</param>
+    /// <param name="bytes">The change in bytes, which is a positive or negative multiple of <see cref="Step"/>.</param>
     internal void Change(RespHolder holder, long bytes)
     {
         lock (_lock)
@@ -39,7 +40,7 @@ internal sealed class RespMemory(long limit)
         }
     }
 
-    /// <summary>A client has gone, and holds nothing from now on.</summary>
+    /// <summary>Releases all memory that is charged to a disconnected client.</summary>
     internal void Leave(RespHolder holder)
     {
         lock (_lock)
@@ -55,7 +56,7 @@ internal sealed class RespMemory(long limit)
             .MaxBy(g => g.Bytes)!
             .Holders.MaxBy(h => h.Bytes)!;
 
-    // Whoever holds nothing is in no group.
+    // An account belongs to a group only while its usage is above zero.
     private void Add(RespHolder holder, long bytes)
     {
         var group = holder.Group ??= GroupOf((holder.User, holder.From));
@@ -80,12 +81,12 @@ internal sealed class RespMemory(long limit)
         return group;
     }
 
-    // It frees what it holds within moments.
+    // The memory is released from the total immediately, because the evicted connection frees it shortly afterwards.
     private void CutOff(RespHolder holder)
     {
         holder.IsCut = true;
         Forget(holder);
-        // Not here: the caller may be another client's connection, or the node's coordinator.
+        // Run the callback on the thread pool, because the caller may be another client's connection or the node's coordinator.
         ThreadPool.UnsafeQueueUserWorkItem(static h => h.OnCut(), holder, preferLocal: false);
     }
 
@@ -97,26 +98,27 @@ internal sealed class RespMemory(long limit)
     }
 }
 
-/// <summary>The connections of one user at one address that hold something.</summary>
-/// <param name="name">Which.</param>
+/// <summary>The memory accounts with nonzero usage that belong to one user at one address.</summary>
+/// <param name="name">The user name and client address that identify the group.</param>
 internal sealed class HolderGroup((string User, IPAddress From) name)
 {
     public (string User, IPAddress From) Name => name;
 
-    /// <summary>Bytes that they hold.</summary>
+    /// <summary>The total number of bytes charged to the accounts in this group.</summary>
     public long Bytes { get; set; }
 
     public HashSet<RespHolder> Holders { get; } = [];
 }
 
-/// <summary>What one client holds.</summary>
-/// <param name="memory">The bound that it shares.</param>
-/// <param name="from">Its address, as <see cref="RespPlaces.GroupOf"/> says it.</param>
-/// <param name="user">The name of its user now.</param>
-/// <param name="onCut">Ends it, from another thread.</param>
+/// <summary>Tracks one client's usage of the memory that all clients share.</summary>
+/// <param name="memory">The shared memory limit that this account is charged against.</param>
+/// <param name="from">The client address, as normalized by <see cref="RespPlaces.GroupOf"/>.</param>
+/// <param name="user">A function that returns the name of the client's current user.</param>
+/// <param name="onCut">A callback that closes the connection when the client is evicted. It runs on a thread pool thread.</param>
 internal sealed class RespHolder(RespMemory memory, IPAddress from, Func<string> user, Action onCut)
 {
-    private Action? _onCut = onCut; // the node may know the holder for longer than there is a connection
+    // Cleared on disconnect, because the node may reference this account after the connection has closed.
+    private Action? _onCut = onCut;
     private volatile bool _isCut;
     private volatile bool _isGone;
 
@@ -124,30 +126,37 @@ internal sealed class RespHolder(RespMemory memory, IPAddress from, Func<string>
 
     public string User => user();
 
-    /// <summary>It was cut off to make room: nothing of it is to be answered any more.</summary>
+    /// <summary>
+    /// True if the client was evicted to free memory. No further responses may be written to an evicted client.
+    /// </summary>
     public bool IsCut
     {
         get => _isCut;
         internal set => _isCut = value;
     }
 
-    /// <summary>It was cut off, or has gone: it gets no more.</summary>
+    /// <summary>True if the client was evicted or has disconnected, so that no more memory can be charged to it.</summary>
     public bool IsGone
     {
         get => _isGone;
         internal set => _isGone = value;
     }
 
-    /// <summary>Bytes that are counted for it; the memory's.</summary>
+    /// <summary>
+    /// The number of bytes charged to this client. Only <see cref="RespMemory"/> accesses this property, under its lock.
+    /// </summary>
     internal long Bytes { get; set; }
 
-    /// <summary>Where it counts; the memory's.</summary>
+    /// <summary>
+    /// The group that this account is charged to, or null if its usage is zero. Only <see cref="RespMemory"/> accesses this
+    /// property.
+    /// </summary>
     internal HolderGroup? Group { get; set; }
 
-    /// <summary>One thing that it holds grows or shrinks.</summary>
-    /// <param name="before">Its bytes before.</param>
-    /// <param name="now">Its bytes now.</param>
-    /// <returns>False: the client is cut off, or has gone, and is to hold no more.</returns>
+    /// <summary>Reports that one of the client's buffers has changed in size.</summary>
+    /// <param name="before">The previous size of the buffer, in bytes.</param>
+    /// <param name="now">The new size of the buffer, in bytes.</param>
+    /// <returns>False if the client was evicted or has disconnected, in which case it must not retain more memory.</returns>
     public bool Change(long before, long now)
     {
         var steps = (now / RespMemory.Step) - (before / RespMemory.Step);
@@ -156,9 +165,11 @@ internal sealed class RespHolder(RespMemory memory, IPAddress from, Func<string>
         return !IsGone;
     }
 
-    /// <summary>One thing that it holds has so many bytes now; for things that one thread changes at a time.</summary>
-    /// <param name="held">Its bytes; set.</param>
-    /// <param name="now">Its bytes now.</param>
+    /// <summary>
+    /// Stores and reports the new size of one of the client's buffers. Only one thread at a time may update a given buffer.
+    /// </summary>
+    /// <param name="held">The variable that holds the buffer's size. It is set to the new size.</param>
+    /// <param name="now">The new size of the buffer, in bytes.</param>
     /// <inheritdoc cref="Change"/>
     public bool Hold(ref long held, long now)
     {
@@ -167,7 +178,7 @@ internal sealed class RespHolder(RespMemory memory, IPAddress from, Func<string>
         return Change(before, now);
     }
 
-    /// <summary>It has gone.</summary>
+    /// <summary>Closes the account and releases its memory after the client has disconnected.</summary>
     public void Leave()
     {
         memory.Leave(this);

@@ -1,52 +1,54 @@
-// RespPlaces.cs - who has a place. Clients that have logged in have theirs; those that have not, strangers, have few others from
-// the moment that their connection is there, also while it agrees on TLS. So a flood of strangers keeps no client out.
+// Authenticated and unauthenticated connections use separate pools of slots, so that a flood of unauthenticated connections
+// cannot displace authenticated clients. A connection occupies an unauthenticated slot from the moment that it is accepted,
+// including during the TLS handshake.
 using System.Net;
 using Firecloud.Actors.Settings;
 using Microsoft.AspNetCore.Connections;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>One connection's place.</summary>
-/// <param name="context">The connection.</param>
-/// <param name="from">Its address, as <see cref="RespPlaces.GroupOf"/> says it.</param>
+/// <summary>The slot that one connection occupies in the connection limiter.</summary>
+/// <param name="context">The connection that occupies the slot.</param>
+/// <param name="from">The client address, as normalized by <see cref="RespPlaces.GroupOf"/>.</param>
 internal sealed class RespPlace(ConnectionContext context, IPAddress from)
 {
     public ConnectionContext Context => context;
 
     public IPAddress From => from;
 
-    /// <summary>When it became a stranger, milliseconds of the system's clock.</summary>
+    /// <summary>The monotonic time in milliseconds at which the connection was accepted or last logged out.</summary>
     public long SinceMs { get; set; }
 
-    /// <summary>It has not logged in.</summary>
+    /// <summary>True if the connection has not authenticated.</summary>
     public bool IsStranger { get; set; }
 }
 
-/// <summary>How many places there are.</summary>
-/// <param name="Clients">For clients that have logged in.</param>
-/// <param name="Strangers">For others.</param>
-/// <param name="Leaving">For connections that were ended and have not gone yet.</param>
+/// <summary>The maximum number of connections of each kind.</summary>
+/// <param name="Clients">The limit for authenticated clients.</param>
+/// <param name="Strangers">The limit for unauthenticated connections.</param>
+/// <param name="Leaving">The allowance for connections that were aborted but have not finished closing.</param>
 internal readonly record struct PlaceCounts(int Clients, int Strangers, int Leaving)
 {
     private const int LeastFree = 16;
-    private const int OthersFiles = 64; // what the node opens beside connections and tables: logs, sockets, a backup
+    // The file descriptors reserved for other uses, such as logs, sockets and backups.
+    private const int OthersFiles = 64;
 
     /// <summary>
-    /// What the settings ask for, or less where the system allows too few open files: each connection is one, and the store comes
-    /// first.
+    /// Computes the connection limits from the settings, and lowers them if the process has too few file descriptors. Each
+    /// connection needs one descriptor, and the store takes priority.
     /// </summary>
-    /// <param name="settings">The settings.</param>
-    /// <param name="limit">Files that this process may have open.</param>
-    /// <param name="taken">Those that are open already, or belong to the store.</param>
-    /// <exception cref="RespStartException">There is no room for clients.</exception>
+    /// <param name="settings">The settings of the Redis protocol server.</param>
+    /// <param name="limit">The maximum number of files that this process can open.</param>
+    /// <param name="taken">The number of file descriptors that are already in use or reserved for the store.</param>
+    /// <exception cref="RespStartException">Too few file descriptors remain to serve clients.</exception>
     public static PlaceCounts For(RespSettings settings, long limit, int taken)
     {
         var free = limit - taken - OthersFiles;
         if (free < LeastFree)
         {
             throw new RespStartException(
-                $"The system lets this process open {limit} files, and {taken + OthersFiles} are the node's own: none are left for clients of "
-                    + $"the Redis protocol. Allow at least {taken + OthersFiles + LeastFree} (ulimit -n, or LimitNOFILE of systemd)."
+                $"The open-file limit of this process is {limit} and the node reserves {taken + OthersFiles}, which leaves too few for "
+                    + $"Redis protocol clients. Raise the limit to at least {taken + OthersFiles + LeastFree} (ulimit -n, or LimitNOFILE in systemd)."
             );
         }
         var strangers = (int)Math.Min(settings.MaxStrangers, free / 4);
@@ -55,20 +57,23 @@ internal readonly record struct PlaceCounts(int Clients, int Strangers, int Leav
     }
 }
 
-/// <summary>All places. From any thread.</summary>
-/// <param name="most">How many there are.</param>
+/// <summary>Limits the number of authenticated and unauthenticated connections. This class is thread-safe.</summary>
+/// <param name="most">The maximum number of connections of each kind.</param>
 internal sealed class RespPlaces(PlaceCounts most)
 {
     private readonly Lock _lock = new();
-    private readonly List<RespPlace> _strangers = []; // the oldest first
+    private readonly List<RespPlace> _strangers = []; // Ordered from oldest to newest.
     private int _clients;
 
     /// <summary>
-    /// A connection has come. Where no place is free, the oldest stranger of the address that has most of them goes.
+    /// Assigns an unauthenticated slot to a new connection. If none is free, evicts the oldest connection of the address that has
+    /// the most unauthenticated connections.
     /// </summary>
-    /// <param name="context">The connection.</param>
-    /// <param name="nowMs">The system's clock.</param>
-    /// <param name="gone">Who went; to be ended by the caller.</param>
+    /// <param name="context">The new connection.</param>
+    /// <param name="nowMs">The current monotonic time, in milliseconds.</param>
+    /// <param name="gone">
+    /// Receives the evicted slot, or null if none was evicted. The caller must close the evicted connection.
+    /// </param>
     public RespPlace Enter(ConnectionContext context, long nowMs, out RespPlace? gone)
     {
         var place = new RespPlace(context, GroupOf((context.RemoteEndPoint as IPEndPoint)?.Address));
@@ -79,8 +84,8 @@ internal sealed class RespPlaces(PlaceCounts most)
         return place;
     }
 
-    /// <summary>A stranger has logged in.</summary>
-    /// <returns>False: every client's place is taken.</returns>
+    /// <summary>Moves a connection to an authenticated slot after a successful login.</summary>
+    /// <returns>False if the limit of authenticated clients has been reached.</returns>
     public bool TryLogIn(RespPlace place)
     {
         lock (_lock)
@@ -96,7 +101,7 @@ internal sealed class RespPlaces(PlaceCounts most)
         }
     }
 
-    /// <summary>A client has logged out, and is a stranger again.</summary>
+    /// <summary>Moves a connection back to an unauthenticated slot after a logout.</summary>
     /// <inheritdoc cref="Enter"/>
     public void LogOut(RespPlace place, long nowMs, out RespPlace? gone)
     {
@@ -110,7 +115,7 @@ internal sealed class RespPlaces(PlaceCounts most)
         }
     }
 
-    /// <summary>A connection has ended.</summary>
+    /// <summary>Releases the slot of a closed connection.</summary>
     public void Leave(RespPlace place)
     {
         lock (_lock)
@@ -122,7 +127,7 @@ internal sealed class RespPlaces(PlaceCounts most)
         }
     }
 
-    /// <summary>Strangers since before a time.</summary>
+    /// <summary>Returns the connections that have been unauthenticated since before the given monotonic time.</summary>
     public IReadOnlyList<RespPlace> Late(long beforeMs)
     {
         lock (_lock)
@@ -132,7 +137,8 @@ internal sealed class RespPlaces(PlaceCounts most)
     }
 
     /// <summary>
-    /// Addresses that one machine can have at will count as one: all of loopback, and the last 64 bits of IPv6.
+    /// Normalizes a client address, so that addresses that a single host can choose freely count as one. All loopback addresses
+    /// are merged, and IPv6 addresses are reduced to their /64 prefix.
     /// </summary>
     public static IPAddress GroupOf(IPAddress? address)
     {

@@ -1,7 +1,6 @@
-// RespServer.cs - the node's door for clients of Redis: Kestrel takes connections (and TLS), RespConnection serves each.
-//
-// The listener is Kestrel's without its web server: no HTTP is spoken, nothing is read from files or the environment, and signals
-// stay the node's own (NoLifetime).
+// Kestrel accepts the connections and handles TLS, and a RespConnection serves each of them. Only Kestrel's transport layer is
+// used. The host does not speak HTTP, reads no configuration from files or the environment, and leaves signal handling to the
+// node (see NoOpHostLifetime).
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
@@ -27,7 +26,7 @@ using Microsoft.Extensions.Hosting;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Serves the Redis protocol at one node.</summary>
+/// <summary>The Redis protocol (RESP) server of a node.</summary>
 internal sealed class RespServer : IAsyncDisposable
 {
     private static readonly TimeSpan StopTime = TimeSpan.FromSeconds(1);
@@ -62,8 +61,8 @@ internal sealed class RespServer : IAsyncDisposable
         if (places.Clients < settings.MaxClients)
         {
             Log.Warning(
-                "F304 At most {0} clients of the Redis protocol are served at a time, not {1} (firecloud.resp.max-clients): the system lets this process open {2} files. "
-                    + "Raise that (ulimit -n, or LimitNOFILE of systemd), or lower max-clients",
+                "F304 The Redis protocol server is limited to {MaxClients} clients instead of the configured {ConfiguredMaxClients} (firecloud.resp.max-clients), because the open-file limit of this process is {OpenFileLimit}. "
+                    + "Raise the limit (ulimit -n, or LimitNOFILE in systemd), or lower max-clients",
                 places.Clients,
                 settings.MaxClients,
                 OpenFiles.Limit()
@@ -92,18 +91,20 @@ internal sealed class RespServer : IAsyncDisposable
 
     public RespSettings Settings { get; }
 
-    /// <summary>Clients at a time: as in the settings, or fewer where the system allows too few open files.</summary>
+    /// <summary>
+    /// Gets the maximum number of concurrent clients. This is lower than the configured value if the open-file limit is too low.
+    /// </summary>
     public int MaxClients { get; }
 
-    /// <summary>Who has a place.</summary>
+    /// <summary>Gets the limiter for authenticated and unauthenticated connections.</summary>
     public RespPlaces Places { get; }
 
-    /// <summary>What clients hold.</summary>
+    /// <summary>Gets the memory limit that all clients share.</summary>
     public RespMemory Memory { get; }
 
     public RespUsers Users { get; }
 
-    /// <summary>Changes of keys, for clients that want to be told.</summary>
+    /// <summary>Gets the key watches that supply clients with change notifications.</summary>
     public KeyWatches Watches { get; }
 
     public RespAudit Audit { get; }
@@ -117,16 +118,18 @@ internal sealed class RespServer : IAsyncDisposable
 
     public long StartedMs { get; }
 
-    /// <summary>Cancelled when the server stops.</summary>
+    /// <summary>Gets a token that is canceled when the server stops.</summary>
     public CancellationToken Stopping => _stopping.Token;
 
-    /// <summary>False: protected mode lets in this machine only.</summary>
+    /// <summary>
+    /// True if remote clients can connect. False if protected mode restricts the server to loopback connections.
+    /// </summary>
     public bool TakesStrangers { get; }
 
-    /// <summary>Where it listens.</summary>
+    /// <summary>Gets the endpoint that the server listens on.</summary>
     public IPEndPoint Address { get; private set; } = new(IPAddress.None, 0);
 
-    /// <summary>Every client.</summary>
+    /// <summary>Gets the connected clients, ordered by client ID. Aborted connections are excluded.</summary>
     public IEnumerable<RespConnection> Clients => _clients.Values.Where(c => !c.IsAborted).OrderBy(c => c.Session.Id);
 
     public int ClientCount => _clients.Count;
@@ -172,7 +175,7 @@ internal sealed class RespServer : IAsyncDisposable
         catch (Exception e) when (e is IOException or SocketException)
         {
             await server.DisposeAsync();
-            throw new RespStartException($"TCP {settings.Listen} can't be used (firecloud.resp.listen): {e.Message}", e);
+            throw new RespStartException($"Cannot listen on TCP {settings.Listen} (firecloud.resp.listen): {e.Message}", e);
         }
     }
 
@@ -182,7 +185,7 @@ internal sealed class RespServer : IAsyncDisposable
         await _revocations.DisposeAsync();
         await _stopping.CancelAsync();
         foreach (var client in Clients)
-            client.Abort("The node stops.");
+            client.Abort("The node is shutting down.");
         using var late = new CancellationTokenSource(StopTime);
         await _web.StopAsync(late.Token);
         await _web.DisposeAsync();
@@ -190,38 +193,40 @@ internal sealed class RespServer : IAsyncDisposable
         _stopping.Dispose();
     }
 
-    /// <summary>A client has logged out.</summary>
+    /// <summary>
+    /// Moves a client that has logged out to an unauthenticated slot, which may evict another unauthenticated connection.
+    /// </summary>
     public void LogOut(RespPlace place)
     {
         Places.LogOut(place, Time.MonotonicMs(), out var gone);
-        CutStranger(gone, "more came than firecloud.resp.max-unauthenticated-connections");
+        CutStranger(gone, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
     }
 
-    /// <summary>Somebody speaks HTTP.</summary>
+    /// <summary>Logs a rate-limited warning that a client sent an HTTP request to the Redis port.</summary>
     public void WarnOfHttp(RespSession session) =>
         _http.Say(
-            $"The client {session.From} sent a request of HTTP to the port of the Redis protocol and was cut off; nothing of it was run. "
-                + "A web page may be trying to reach this node by somebody's browser"
+            $"Disconnected client {session.From} because it sent an HTTP request to the Redis protocol port. No commands from the request were run. "
+                + "A web page may be trying to reach this node through a user's browser"
         );
 
-    /// <summary>A client is cut off to make room.</summary>
+    /// <summary>Counts and logs the eviction of a client that was disconnected to free memory.</summary>
     public void NoteEvicted(RespSession session)
     {
         Counters.CountEvicted();
         _cutHolders.Say(
-            $"The client {session.From} was cut off: all clients together held more than {Settings.MemoryBytes} bytes (firecloud.resp.memory), "
-                + $"and user {session.User?.Name ?? "(none)"} at this address most of it"
+            $"Disconnected client {session.From} because clients used more than {Settings.MemoryBytes} bytes in total (firecloud.resp.memory), "
+                + $"and user {session.User?.Name ?? "(none)"} at this address was the largest consumer"
         );
     }
 
-    /// <summary>Gives a connection a place until it ends.</summary>
-    /// <param name="context">The connection, before TLS.</param>
-    /// <param name="next">Serves it.</param>
+    /// <summary>Connection middleware that holds a connection slot for the lifetime of the connection.</summary>
+    /// <param name="context">The new connection, before the TLS handshake.</param>
+    /// <param name="next">The next middleware in the pipeline.</param>
     public async Task EnterAsync(ConnectionContext context, ConnectionDelegate next)
     {
         TcpProgress.KeepAlive(context.Features.Get<IConnectionSocketFeature>()?.Socket, Settings.KeepAliveMs);
         var place = Places.Enter(context, Time.MonotonicMs(), out var gone);
-        CutStranger(gone, "more came than firecloud.resp.max-unauthenticated-connections");
+        CutStranger(gone, "the limit firecloud.resp.max-unauthenticated-connections was exceeded");
         context.Features.Set(place);
         try
         {
@@ -233,7 +238,7 @@ internal sealed class RespServer : IAsyncDisposable
         }
     }
 
-    /// <summary>Serves one connection, which has its place, to its end.</summary>
+    /// <summary>Serves a connection until it closes. The connection must already hold a connection slot.</summary>
     public async Task ServeAsync(ConnectionContext context)
     {
         var session = new RespSession(Time)
@@ -263,16 +268,16 @@ internal sealed class RespServer : IAsyncDisposable
         catch (ConnectionAbortedException e)
         {
             if (session.User is not null && !connection.Holder.IsCut)
-                _cutClients.Say($"The client {session.From} was cut off: {e.Message}");
+                _cutClients.Say($"Disconnected client {session.From}: {e.Message}");
             context.Abort(e);
         }
         catch (Exception e) when (e is OperationCanceledException or IOException)
         {
-            // It went, or the node ends.
+            // The client disconnected, or the node is shutting down.
         }
         catch (Exception e)
         {
-            Log.Error(e, "F305 The client {0} was cut off by a bug, in {1}: please report it", session.From, session.LastCommand);
+            Log.Error(e, "F305 Disconnected client {ClientAddress} because of an internal error in command {Command}. Please report this bug", session.From, session.LastCommand);
             context.Abort(new ConnectionAbortedException(e.Message));
         }
         finally
@@ -281,15 +286,15 @@ internal sealed class RespServer : IAsyncDisposable
         }
     }
 
-    /// <summary>Why a client from there is not served, or null.</summary>
+    /// <summary>Returns the error with which a client at this address is rejected, or null if the client may connect.</summary>
     internal string? WhyNot(IPAddress? from)
     {
         if (TakesStrangers || (from is not null && IPAddress.IsLoopback(from)))
             return null;
         if (Node.Settings.Access.Anonymous.Level < AccessLevel.Read)
             return $"DENIED Authentication is required, and no user is configured. {AccessPolicy.Remedy}";
-        return "DENIED Firecloud is in protected mode: no users and no client certificates are set up, so only this machine is served. "
-            + "Set firecloud.resp.users, or firecloud.resp.tls.client-ca, or, in a network that keeps strangers away, "
+        return "DENIED Firecloud is running in protected mode and accepts only local connections, because no users or client certificates are configured. "
+            + "Set firecloud.resp.users or firecloud.resp.tls.client-ca. On a trusted network, you can instead set "
             + "firecloud.resp.protected-mode = off.";
     }
 
@@ -314,13 +319,13 @@ internal sealed class RespServer : IAsyncDisposable
     {
         var now = Time.MonotonicMs();
         foreach (var place in Places.Late(now - Settings.LoginTimeoutMs))
-            CutStranger(place, "it did not log in within firecloud.resp.login-timeout");
+            CutStranger(place, "the client did not log in within firecloud.resp.login-timeout");
         if (Settings.IdleTimeoutMs == 0)
             return;
         foreach (var client in _clients.Values.Where(c => c.IsWaiting && c.Session.LastMs < now - Settings.IdleTimeoutMs))
         {
             if (!client.Pushes.IsListening)
-                client.Abort("It was idle (firecloud.resp.idle-timeout).");
+                client.Abort("The connection was idle for longer than firecloud.resp.idle-timeout.");
         }
     }
 
@@ -329,7 +334,7 @@ internal sealed class RespServer : IAsyncDisposable
         if (place is null)
             return;
         Counters.CountRejected();
-        _cutStrangers.Say($"A connection from {place.Context.RemoteEndPoint} was cut off before it had logged in: {why}");
+        _cutStrangers.Say($"Closed an unauthenticated connection from {place.Context.RemoteEndPoint}: {why}");
         place.Context.Abort(new ConnectionAbortedException(why));
     }
 
@@ -338,8 +343,8 @@ internal sealed class RespServer : IAsyncDisposable
         var builder = WebApplication.CreateEmptyBuilder(new WebApplicationOptions());
         builder.Services.AddSingleton<IHostLifetime, NoLifetime>();
         builder.Services.AddLogging();
-        // A client is served by the thread that its socket's event came to: nothing here holds a thread up. And what it sends is
-        // read in one system call instead of two, for 4 KiB more per idle client.
+        // Inline scheduling serves a client on the thread that received its socket event, which is safe because the server never
+        // blocks. Allocating the buffer before data arrives saves one system call per read, at a cost of 4 KiB per idle client.
         builder
             .WebHost.UseKestrelCore()
             .UseSockets(sockets =>
@@ -354,7 +359,7 @@ internal sealed class RespServer : IAsyncDisposable
             .ConfigureKestrel(options =>
             {
                 options.AddServerHeader = false;
-                // Those that are on their way out hold a file each too.
+                // Closing connections are included, because each of them still holds a file descriptor.
                 options.Limits.MaxConcurrentConnections = places.Clients + places.Strangers + places.Leaving;
                 options.Listen(address, listen =>
                 {
@@ -372,5 +377,5 @@ internal sealed class RespServer : IAsyncDisposable
     }
 }
 
-/// <summary>The server can't start; the message says why and what to do.</summary>
+/// <summary>Thrown when the Redis protocol server cannot start. The message states the cause and the remedy.</summary>
 internal sealed class RespStartException(string message, Exception? cause = null) : Exception(message, cause);

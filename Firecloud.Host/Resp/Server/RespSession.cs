@@ -11,34 +11,34 @@ namespace Firecloud.Host.Resp;
 /// <param name="time">The clock of the server.</param>
 internal sealed class RespSession(TimeProvider time)
 {
-    /// <summary>Counts the server's clients, from 1.</summary>
+    /// <summary>The client ID, which the server assigns sequentially, starting at 1.</summary>
     public required long Id { get; init; }
 
-    /// <summary>Where it comes from.</summary>
+    /// <summary>The remote endpoint of the connection.</summary>
     public required EndPoint? From { get; init; }
 
-    /// <summary>Where it came to.</summary>
+    /// <summary>The local endpoint of the connection.</summary>
     public required EndPoint? At { get; init; }
 
-    /// <summary>When it came, milliseconds of the system's clock.</summary>
+    /// <summary>The monotonic time at which the client connected, in milliseconds.</summary>
     public long SinceMs { get; } = time.MonotonicMs();
 
-    /// <summary>When its last bytes came.</summary>
+    /// <summary>The monotonic time of the last activity on the connection, in milliseconds.</summary>
     public long LastMs { get; set; } = time.MonotonicMs();
 
-    /// <summary>2 or 3.</summary>
+    /// <summary>The RESP protocol version of the connection, 2 or 3.</summary>
     public int Protocol { get; set; } = 2;
 
-    /// <summary>What it called itself (CLIENT SETNAME).</summary>
+    /// <summary>The connection name that the client set with CLIENT SETNAME.</summary>
     public string Name { get; set; } = "";
 
-    /// <summary>Its library (CLIENT SETINFO).</summary>
+    /// <summary>The name of the client library, as set with CLIENT SETINFO.</summary>
     public string Library { get; set; } = "";
 
-    /// <summary>Its library's version.</summary>
+    /// <summary>The version of the client library, as set with CLIENT SETINFO.</summary>
     public string LibraryVersion { get; set; } = "";
 
-    /// <summary>Who it is; null until it has said its password.</summary>
+    /// <summary>The user of the connection, or null if the client has not authenticated.</summary>
     public Principal? User { get; set; }
 
     /// <summary>The principal of this client when it is not logged in, or null if it must log in.</summary>
@@ -47,22 +47,26 @@ internal sealed class RespSession(TimeProvider time)
     /// <summary>The commands of the running EXEC that have not yet been written to the audit log.</summary>
     public IReadOnlyList<CommandCall>? Executing { get; set; }
 
-    /// <summary>The last command, in small letters.</summary>
+    /// <summary>The lower-case name of the client's most recent command.</summary>
     public string LastCommand { get; set; } = "NULL";
 
-    /// <summary>CLIENT REPLY: whether answers are wanted.</summary>
+    /// <summary>False if the client has disabled responses with CLIENT REPLY OFF.</summary>
     public bool WantsReplies { get; set; } = true;
 
-    /// <summary>CLIENT REPLY SKIP: commands whose answer is left out, this one included.</summary>
+    /// <summary>
+    /// The number of responses, including the current one, that remain to be suppressed after CLIENT REPLY SKIP.
+    /// </summary>
     public int Skip { get; set; }
 
-    /// <summary>What came since MULTI; null where there was none.</summary>
+    /// <summary>The commands queued since MULTI, or null if no transaction is open.</summary>
     public QueuedCommands? Transaction { get; set; }
 
-    /// <summary>What the client watches; null for nothing.</summary>
+    /// <summary>The key that the client watches with the WATCH command, or null if there is none.</summary>
     public WatchedKey? Watched { get; set; }
 
-    /// <summary>One line, as CLIENT LIST has it. What Firecloud does not have is left out.</summary>
+    /// <summary>
+    /// Formats the session as a line of CLIENT LIST output. Fields that do not apply to Firecloud are omitted or constant.
+    /// </summary>
     public string Line(int database = 0) =>
         string.Create(
             CultureInfo.InvariantCulture,

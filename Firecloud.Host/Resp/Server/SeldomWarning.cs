@@ -16,14 +16,16 @@ internal sealed class SeldomWarning(ILoggingAdapter log, int id, TimeProvider ti
     private long _count;
     private long _dueMs = long.MinValue;
 
-    /// <summary>Counts it, and says it where the last line is old enough. From any thread.</summary>
-    /// <param name="what">One or more sentences; what strangers said may be in them.</param>
+    /// <summary>
+    /// Counts an occurrence, and logs the warning unless it was logged within the last ten seconds. This method is thread-safe.
+    /// </summary>
+    /// <param name="what">The warning text. It is sanitized before it is logged, so it may contain untrusted input.</param>
     public void Say(string what)
     {
         var count = Interlocked.Increment(ref _count);
         var (now, due) = (time.MonotonicMs(), Interlocked.Read(ref _dueMs));
         if (due > now || Interlocked.CompareExchange(ref _dueMs, now + QuietMs, due) != due)
             return;
-        log.Warning("F{0} {1} ({2} times so far)", id, RespErrors.Printable(what), count);
+        log.Warning("F{EventNumber} {Warning} (occurrences so far: {Count})", id, RespErrors.Printable(what), count);
     }
 }

@@ -3,16 +3,18 @@ using System.Net.Sockets;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>What the system knows of a client's TCP connection.</summary>
+/// <summary>Reads TCP statistics and configures TCP keep-alive for client sockets.</summary>
 internal static class TcpProgress
 {
-    // Linux, tcp(7) and linux/tcp.h: struct tcp_info grows at its end only.
+    // These constants come from Linux tcp(7) and linux/tcp.h. The field offset is stable, because struct tcp_info only grows at
+    // its end.
     private const int Tcp = 6;
     private const int TcpInfo = 11;
     private const int BytesAcked = 120;
 
     /// <summary>
-    /// Bytes that have arrived at the client's machine since the connection began; 0 where the system does not tell (not Linux).
+    /// Returns the number of bytes that the peer has acknowledged on this connection, or 0 if the count is unavailable. Only
+    /// Linux provides the count.
     /// </summary>
     public static long Arrived(Socket? socket)
     {
@@ -27,16 +29,13 @@ internal static class TcpProgress
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            return 0; // it has ended
+            return 0; // The connection has closed.
         }
     }
 
-    /// <summary>
-    /// Lets the system ask a silent client's machine now and then whether it is still there; three questions without an answer
-    /// end the connection.
-    /// </summary>
-    /// <param name="socket">The client's.</param>
-    /// <param name="afterMs">Silence before the first question; 0: never.</param>
+    /// <summary>Enables TCP keep-alive on a socket. The operating system closes the connection after three probes fail.</summary>
+    /// <param name="socket">The client's socket, or null if the transport does not expose one.</param>
+    /// <param name="afterMs">The idle time before the first probe, in milliseconds. 0 disables keep-alive.</param>
     public static void KeepAlive(Socket? socket, int afterMs)
     {
         if (socket is null || afterMs == 0)
@@ -50,7 +49,7 @@ internal static class TcpProgress
         }
         catch (Exception e) when (e is SocketException or ObjectDisposedException)
         {
-            // It has ended, or the system has no such option; then idle-timeout is what is left.
+            // The connection has closed, or the platform does not support the option. The idle-timeout setting still applies.
         }
     }
 }

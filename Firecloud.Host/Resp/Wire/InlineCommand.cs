@@ -1,14 +1,17 @@
 namespace Firecloud.Host.Resp;
 
 /// <summary>
-/// Splits a line that a person typed: words, "quoted \x0a words" and 'quoted words', as redis.io describes inline commands.
+/// Parses Redis inline commands, which are plain text lines such as those typed into telnet. Arguments can be unquoted,
+/// single-quoted, or double-quoted with escapes such as \x0a.
 /// </summary>
 internal static class InlineCommand
 {
-    /// <summary>Splits a line.</summary>
-    /// <param name="line">Without its end; a zero byte ends it.</param>
-    /// <param name="words">The words; none for an empty line.</param>
-    /// <returns>False when a quote is not closed, or is followed by something else than a space.</returns>
+    /// <summary>Splits an inline command into its arguments.</summary>
+    /// <param name="line">The line without its terminator. A NUL byte ends the line early.</param>
+    /// <param name="words">Receives the arguments. The array is empty for a blank line.</param>
+    /// <returns>
+    /// False if a quote is unterminated, or if a closing quote is followed by a character other than whitespace.
+    /// </returns>
     public static bool TrySplit(ReadOnlySpan<byte> line, out byte[][] words)
     {
         words = [];
@@ -48,7 +51,7 @@ internal static class InlineCommand
         return true;
     }
 
-    // From the opening quote to behind the closing one.
+    // Reads a quoted string. The position starts at the opening quote and ends after the closing quote.
     private static bool TryQuoted(ReadOnlySpan<byte> line, ref int at, List<byte> word)
     {
         var quote = line[at++];
@@ -65,7 +68,7 @@ internal static class InlineCommand
         return false;
     }
 
-    // At a backslash; ends at the last byte that belongs to it.
+    // Decodes an escape sequence. The position starts at the backslash and ends at the last byte of the sequence.
     private static byte Escaped(ReadOnlySpan<byte> line, ref int at)
     {
         if (line[at + 1] == 'x' && at + 3 < line.Length && IsHex(line[at + 2]) && IsHex(line[at + 3]))

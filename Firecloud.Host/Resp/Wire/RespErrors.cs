@@ -5,8 +5,10 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Texts of errors. The first word is what clients look at; none of ours is one that they try again by themselves
-/// (LOADING, TRYAGAIN, CLUSTERDOWN, MASTERDOWN, READONLY, MOVED, ASK).</summary>
+/// <summary>
+/// The error messages of the Redis protocol server. Clients interpret the first word of an error, so Firecloud avoids the
+/// prefixes that client libraries retry automatically (LOADING, TRYAGAIN, CLUSTERDOWN, MASTERDOWN, READONLY, MOVED, ASK).
+/// </summary>
 internal static class RespErrors
 {
     public const string Syntax = "ERR syntax error";
@@ -16,59 +18,63 @@ internal static class RespErrors
     public const string WrongPassword = "WRONGPASS invalid username-password pair or user is disabled.";
 
     public const string TooManyClients = "ERR max number of clients reached";
-    public const string TooManyLogins = "BUSY Too many passwords wait to be checked. Try again.";
+    public const string TooManyLogins = "BUSY Too many login attempts are waiting to be verified. Retry later.";
     public const string TooMuchOfStranger =
-        "ERR Protocol error: more than 16384 bytes came before the login. Wait for the answer of AUTH before you send more.";
+        "ERR Protocol error: the client sent more than 16384 bytes before authenticating. Wait for the response to AUTH before sending more data.";
 
-    /// <summary>A client is cut off to make room, and nothing of it was under way.</summary>
+    /// <summary>The error for a client that is evicted to free memory while it has no commands in flight.</summary>
     public const string MemoryUsedUp =
-        "BUSY All clients together hold more than firecloud.resp.memory allows, and your user at your address holds most of it. "
-        + "What was not answered before is certainly not done.";
+        "BUSY The memory limit for all clients (firecloud.resp.memory) was exceeded, and your user at this address is the largest consumer. "
+        + "Commands that have not received a response were not applied.";
 
-    /// <summary>A client is cut off to make room, while commands of it were under way.</summary>
+    /// <summary>The error for a client that is evicted to free memory while it has commands in flight.</summary>
     public const string MemoryUsedUpMeanwhile =
-        "UNKNOWN All clients together hold more than firecloud.resp.memory allows, and your user at your address holds most "
-        + "of it. What was not answered before may have been done.";
+        "UNKNOWN The memory limit for all clients (firecloud.resp.memory) was exceeded, and your user at this address is the largest "
+        + "consumer. Commands that have not received a response may have been applied.";
 
-    /// <summary>For the audit: the connection ended while the command was under way.</summary>
+    /// <summary>The outcome that the audit log records for a command that was in flight when its connection closed.</summary>
     public const string NeverAnswered = "UNKNOWN";
 
     public const string WrongKind = "WRONGTYPE Operation against a key holding the wrong kind of value";
 
     public const string NotAFloat = "ERR value is not a valid float";
 
-    /// <summary>Done, by an earlier attempt of the node's own, but there is nothing left to tell of it.</summary>
+    /// <summary>
+    /// The error for a command that an earlier internal attempt completed, but whose return value is no longer available.
+    /// </summary>
     public const string NotKept =
-        "UNKNOWN What it should answer is not known any more, though it is decided: an earlier attempt of this node's did it, and other writes "
-        + "of the key have followed. Get the key before you write again.";
+        "UNKNOWN The command completed in an earlier internal attempt, but its return value is no longer available because the key has been "
+        + "written since. Read the key before you retry the write.";
 
     private const int MaxShown = 128;
 
-    /// <summary>Every first word that Firecloud has beside Redis' own, and what it means, for COMMANDS.md.</summary>
+    /// <summary>
+    /// Gets the error prefixes that have a Firecloud-specific meaning, with the descriptions that appear in COMMANDS.md.
+    /// </summary>
     public static IReadOnlyList<(string Word, string Meaning)> Words { get; } =
     [
-        ("NOQUORUM", "Too few votes can be reached. Certainly not done; try again when `FIRECLOUD.NODES` shows enough."),
-        ("BUSY", "Too much is under way at this node. Certainly not done; try again with fewer commands at a time."),
-        ("TIMEDOUT", "No answer before `request-timeout`. Certainly not done, and never will be."),
-        ("NOTREADY", "The node has no cluster yet, or is ending. Certainly not done; ask another node."),
-        ("DISKFULL", "The disks of too many members are full. Certainly not done; gets and deletes go on."),
-        ("UNKNOWN", "A write that may have been done, or may yet be; nobody can know. Get the key before you write it again."),
+        ("NOQUORUM", "The node cannot reach a quorum. The command was not applied. Retry when `FIRECLOUD.NODES` shows enough reachable members."),
+        ("BUSY", "The node is overloaded. The command was not applied. Retry with fewer concurrent commands."),
+        ("TIMEDOUT", "The command did not complete within `request-timeout`. It was not applied and will not be applied later."),
+        ("NOTREADY", "The node has not joined a cluster yet, or is shutting down. The command was not applied. Try another node."),
+        ("DISKFULL", "Too many members have full disks. The command was not applied. Reads and deletes still work."),
+        ("UNKNOWN", "The outcome of a write is unknown. It may have been applied, or may still be applied later. Read the key before you retry the write."),
         (
             "PARTIAL",
-            "A command over several keys was done for some of them; the text says for how many and why not for the others."
+            "A multi-key command completed for only some of its keys. The message gives the number of completed keys and the reason for the failure."
         ),
-        ("EXECABORT", "Nothing of the transaction was done: a command of it was refused before EXEC, as its own error says."),
-        ("DENIED", "Protected mode: the server takes no strangers. The text says what to set."),
-        ("NOPERM", "The user may not do this, or not with this key (`firecloud.resp.users`)."),
+        ("EXECABORT", "The transaction was not applied, because one of its commands was refused before EXEC. That command's own error gives the reason."),
+        ("DENIED", "The server is in protected mode and accepts only local connections. The message names the settings to change."),
+        ("NOPERM", "The user has no permission to run this command or to access this key (`firecloud.resp.users`)."),
     ];
 
-    /// <summary>An operation that was not done.</summary>
-    /// <param name="command">The command's name.</param>
-    /// <param name="result">Refused or unknown.</param>
+    /// <summary>Formats the Redis error for an operation that was refused or whose outcome is unknown.</summary>
+    /// <param name="command">The name of the command that issued the operation.</param>
+    /// <param name="result">The result of the operation, which must be refused or unknown.</param>
     public static string Of(string command, in OperationResult result)
     {
         if (result.Kind == ResultKind.Unknown)
-            return $"UNKNOWN {command} may have been done: {result.Message}";
+            return $"UNKNOWN {command} may have been applied: {result.Message}";
         var word = result.Reason switch
         {
             RefusalReason.NoQuorum => "NOQUORUM",
@@ -81,11 +87,14 @@ internal static class RespErrors
         return $"{word} {command}: {result.Message}";
     }
 
-    /// <summary>A change would make a value too long. Its first words are Redis' own.</summary>
+    /// <summary>
+    /// Returns the error for an update that would exceed the maximum value size. The message starts with the same text as the
+    /// Redis error.
+    /// </summary>
     public static string TooLong(CommandCall call) =>
-        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would leave more than {call.Server.Node.Settings.Limits.Value} bytes (firecloud.limits.value). Nothing was changed.";
+        $"ERR string exceeds maximum allowed size: {call.Spec.Name} would make the value longer than {call.Server.Node.Settings.Limits.Value} bytes (firecloud.limits.value). The value was not changed.";
 
-    /// <summary>A command that nobody knows.</summary>
+    /// <summary>Returns the Redis error for an unknown command.</summary>
     public static string UnknownCommand(byte[][] arguments)
     {
         var text = new StringBuilder($"ERR unknown command '{Shown(arguments[0])}', with args beginning with: ");
@@ -97,18 +106,21 @@ internal static class RespErrors
         return text.ToString();
     }
 
-    /// <summary>Too many passwords from an address were wrong.</summary>
+    /// <summary>Returns the error for a login from an address that is throttled after too many failed attempts.</summary>
     public static string HeldBack(IPAddress from, long forMs) =>
-        $"BUSY Too many wrong passwords came from {from}: none from there is checked for {forMs} ms. Try again then.";
+        $"BUSY Too many failed logins from {from}. Retry in {forMs} ms.";
 
     public static string WrongArity(string command) => $"ERR wrong number of arguments for '{command}' command";
 
     public static string UnknownSubcommand(string command, byte[] name) =>
         $"ERR unknown subcommand '{Shown(name)}'. Try {command} HELP.";
 
-    /// <summary>A client's text in a line of the log: it can't begin another one, nor fill the disk.</summary>
-    /// <param name="text">Any.</param>
-    /// <param name="most">Longer text is cut off, characters.</param>
+    /// <summary>
+    /// Sanitizes untrusted text for the log. Control characters are replaced so that the text cannot forge a log line, and long
+    /// text is truncated.
+    /// </summary>
+    /// <param name="text">The text to sanitize.</param>
+    /// <param name="most">The maximum number of characters to keep.</param>
     public static string Printable(string text, int most = 2048)
     {
         if (text.Length > most)
@@ -116,7 +128,7 @@ internal static class RespErrors
         return text.Any(char.IsControl) ? string.Concat(text.Select(c => char.IsControl(c) ? ' ' : c)) : text;
     }
 
-    /// <summary>A client's bytes in a message.</summary>
+    /// <summary>Decodes client-supplied bytes as UTF-8 for use in an error message, and truncates long input.</summary>
     public static string Shown(byte[] text, int most = MaxShown) =>
         Encoding.UTF8.GetString(text.AsSpan(0, Math.Min(most, text.Length)));
 }

@@ -1,38 +1,40 @@
-// RespParser.cs - takes the bytes of one client apart into commands: arrays of bulk strings, or a line of text ("inline").
+// The parser accepts arrays of bulk strings and inline commands, as specified at redis.io/docs/reference/protocol-spec. Its error
+// messages match those of Redis.
 //
-// The format is the public one of redis.io/docs/reference/protocol-spec; texts of errors are those that clients know.
-// INPUTS   what the client sent and the parser has not taken yet, in pieces of any size: the same bytes give the same commands.
-// MEMORY   what a command declares is not allocated before it is there; more than maxBytes is an error. NOT HERE sockets, clocks,
-//          what the commands mean.
+// Input can arrive in fragments of any size, and the result does not depend on how it is fragmented. Memory for an argument is
+// allocated only after its bytes have arrived, so a declared length alone cannot cause a large allocation. A command larger than
+// maxBytes is an error.
 using System.Buffers;
 using System.Buffers.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>What the parser came to.</summary>
+/// <summary>The result of an attempt to parse a command.</summary>
 internal enum ParseStatus
 {
-    /// <summary>More bytes are needed.</summary>
+    /// <summary>The input does not yet contain a complete command.</summary>
     NeedsMore,
 
-    /// <summary>A command is complete.</summary>
+    /// <summary>A complete command was parsed.</summary>
     Command,
 
-    /// <summary>The bytes are no commands; the client is told why and sent away.</summary>
+    /// <summary>The input violates the protocol. The server returns an error and closes the connection.</summary>
     Broken,
 }
 
-/// <summary>Parses the commands of one client.</summary>
-/// <param name="maxBytes">Most bytes of one command; each argument counts as <see cref="ArgumentCost"/> more.</param>
+/// <summary>Incrementally parses the RESP commands of one client.</summary>
+/// <param name="maxBytes">
+/// The maximum size of one command in bytes, including an overhead of <see cref="ArgumentCost"/> per argument.
+/// </param>
 internal sealed class RespParser(int maxBytes)
 {
-    /// <summary>Longest line: an inline command, or a length.</summary>
+    /// <summary>The maximum length in bytes of an inline command or a length header.</summary>
     public const int MaxLine = 64 * 1024;
 
-    /// <summary>Most arguments of one command.</summary>
+    /// <summary>The maximum number of arguments in one command.</summary>
     public const int MaxArguments = 1024 * 1024;
 
-    /// <summary>Bytes of memory that an argument takes beside its own.</summary>
+    /// <summary>The estimated memory overhead of one argument, in bytes.</summary>
     public const int ArgumentCost = 32;
 
     private const int MaxArgumentsOfWhole = 8;
@@ -40,31 +42,33 @@ internal sealed class RespParser(int maxBytes)
     private const int MaxBulkOfStrangers = 16 * 1024;
 
     private byte[][] _arguments = [];
-    private byte[] _name = []; // of the last command
-    private int _count; // arguments of the command that has begun; 0: none has
+    private byte[] _name = []; // The name of the previous command.
+    private int _count; // The argument count of the command being parsed, or 0 between commands.
     private int _taken;
-    private int _bulk = -1; // length of the argument that has begun; -1: none has
+    private int _bulk = -1; // The length of the argument being parsed, or -1 between arguments.
     private long _bytes;
     private long _given;
 
     /// <summary>
-    /// Bytes of memory that commands take: those that were given out since <see cref="Release"/>, and what is there of the one
-    /// that has begun.
+    /// Gets the memory, in bytes, used by the commands returned since the last <see cref="Release"/> and by the partially parsed
+    /// command.
     /// </summary>
     public long Held => _given + _bytes - (_bulk < 0 ? 0 : _bulk + ArgumentCost);
 
-    /// <summary>The client has not said its password: small commands only.</summary>
+    /// <summary>True if the client has not authenticated, in which case only small commands are accepted.</summary>
     public bool IsStranger { get; set; }
 
-    /// <summary>What is wrong, without the leading dash; null where nothing is.</summary>
+    /// <summary>Gets the protocol error message without the leading dash, or null if no error has occurred.</summary>
     public string? Error { get; private set; }
 
-    /// <summary>The commands that were given out are done.</summary>
+    /// <summary>
+    /// Stops counting the memory of the commands returned so far. Call this method after those commands have completed.
+    /// </summary>
     public void Release() => _given = 0;
 
-    /// <summary>Takes the next command.</summary>
-    /// <param name="input">Bytes that were not taken yet; what is taken is cut off.</param>
-    /// <param name="command">The arguments, the command's name first; at least one.</param>
+    /// <summary>Parses the next command from the input.</summary>
+    /// <param name="input">The unconsumed input. The parser advances it past the bytes that it consumes.</param>
+    /// <param name="command">Receives the command name followed by its arguments.</param>
     public ParseStatus TryRead(ref ReadOnlySequence<byte> input, out byte[][] command)
     {
         command = [];
@@ -104,8 +108,8 @@ internal sealed class RespParser(int maxBytes)
         return Error is null ? ParseStatus.NeedsMore : ParseStatus.Broken;
     }
 
-    // Most commands are short and lie whole in one piece of the buffer. Returns the bytes that it took; 0 leaves the command,
-    // and whatever may be wrong with it, to the general way.
+    // The fast path for short commands that lie entirely within one buffer segment. Returns the number of bytes consumed, or 0 to
+    // leave the command and any error handling to the general path.
     private int TryWhole(ReadOnlySpan<byte> input, out byte[][] command)
     {
         command = [];
@@ -131,7 +135,8 @@ internal sealed class RespParser(int maxBytes)
         return at;
     }
 
-    // A line of a sign and one to five digits, the first of which is not 0; else -1.
+    // Reads a length header that consists of the type marker, one to five digits without a leading zero, and CRLF. Returns -1 for
+    // any other input.
     private static int ReadLength(ReadOnlySpan<byte> input, char sign, ref int at)
     {
         var line = input[at..];
@@ -144,7 +149,7 @@ internal sealed class RespParser(int maxBytes)
         return length > 0 && line[end..].StartsWith("\r\n"u8) ? length : -1;
     }
 
-    // Mostly it is the same command as before: one array for all of them.
+    // Reuses the previous name array if the name is the same, because clients usually repeat the same command.
     private byte[] NameOf(ReadOnlySpan<byte> name) => name.SequenceEqual(_name) ? _name : _name = name.ToArray();
 
     private static byte First(in ReadOnlySequence<byte> input)
@@ -174,7 +179,7 @@ internal sealed class RespParser(int maxBytes)
         return true;
     }
 
-    // *COUNT
+    // Parses the array header "*COUNT" that starts a command.
     private bool TryBegin(ref ReadOnlySequence<byte> input)
     {
         if (!TryLine(ref input, out var line, "too big mbulk count string"))
@@ -190,7 +195,7 @@ internal sealed class RespParser(int maxBytes)
         return true;
     }
 
-    // $LENGTH, the bytes, two more
+    // Parses one bulk string, which consists of the header "$LENGTH", the payload and a two-byte terminator.
     private bool TryArgument(ref ReadOnlySequence<byte> input)
     {
         if (_bulk < 0)
@@ -204,7 +209,7 @@ internal sealed class RespParser(int maxBytes)
             if (IsStranger && length > MaxBulkOfStrangers)
                 return Fail("unauthenticated bulk length");
             if (_bytes + length + ArgumentCost > maxBytes)
-                return Fail($"the command has more than {maxBytes} bytes (firecloud.resp.max-query-buffer)");
+                return Fail($"the command is larger than {maxBytes} bytes (firecloud.resp.max-query-buffer)");
             _bytes += length + ArgumentCost;
             _bulk = (int)length;
         }
@@ -219,7 +224,7 @@ internal sealed class RespParser(int maxBytes)
         return true;
     }
 
-    // Up to \r, which one more byte follows.
+    // Reads a line up to the next CR, and consumes the CR and the byte that follows it.
     private bool TryLine(ref ReadOnlySequence<byte> input, out ReadOnlySpan<byte> line, string tooLong)
     {
         var first = input.FirstSpan;
@@ -247,12 +252,12 @@ internal sealed class RespParser(int maxBytes)
     private static char Printable(byte value) => value is >= 0x20 and < 0x7f ? (char)value : '?';
 }
 
-/// <summary>Whole numbers as Redis reads them: one way to write each, no plus sign, no leading zeros, no spaces.</summary>
+/// <summary>Parses integers as strictly as Redis does. Plus signs, leading zeros and whitespace are rejected.</summary>
 internal static class RespNumber
 {
-    /// <summary>Reads a number of 64 bits.</summary>
-    /// <param name="text">For example -17.</param>
-    /// <param name="number">The number; 0 on failure.</param>
+    /// <summary>Parses a signed 64-bit decimal integer.</summary>
+    /// <param name="text">The ASCII text to parse, for example "-17".</param>
+    /// <param name="number">Receives the parsed number, or 0 if parsing fails.</param>
     public static bool TryRead(ReadOnlySpan<byte> text, out long number)
     {
         number = 0;

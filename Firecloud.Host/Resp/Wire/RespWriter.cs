@@ -1,4 +1,3 @@
-// RespWriter.cs - writes answers in the protocol that the client chose with HELLO: RESP2, or RESP3 with its further types.
 using System.Buffers;
 using System.Buffers.Text;
 using System.Globalization;
@@ -6,29 +5,34 @@ using System.Text;
 
 namespace Firecloud.Host.Resp;
 
-/// <summary>Writes one client's answers.</summary>
-/// <param name="output">Where to.</param>
+/// <summary>
+/// Writes responses to one client in the protocol version, RESP2 or RESP3, that the client selected with HELLO.
+/// </summary>
+/// <param name="output">The buffer that receives the encoded responses.</param>
 internal sealed class RespWriter(IBufferWriter<byte> output)
 {
-    private const int MostOfHead = 24; // bytes
-    private const int MostInOnePiece = 512; // bytes of a value
+    private const int MostOfHead = 24; // The maximum length of a type and length header, in bytes.
+    // The maximum size in bytes of a value that is written together with its header in a single span.
+    private const int MostInOnePiece = 512;
 
     private static ReadOnlySpan<byte> End => "\r\n"u8;
 
-    /// <summary>2 or 3.</summary>
+    /// <summary>The RESP protocol version to write, 2 or 3.</summary>
     public int Protocol { get; set; } = 2;
 
-    /// <summary>The client wants no answers (CLIENT REPLY).</summary>
+    /// <summary>True if output is discarded because the client has suppressed responses with CLIENT REPLY.</summary>
     public bool IsMuted { get; set; }
 
-    /// <summary>The first error since it was last set to null; also one that the client does not want to hear.</summary>
+    /// <summary>
+    /// The first error written since this property was last set to null. Errors are recorded even while the writer is muted.
+    /// </summary>
     public string? FirstError { get; set; }
 
-    /// <summary>Bytes written and not yet taken by <see cref="TakeWritten"/>.</summary>
+    /// <summary>Gets the number of bytes written since the last call to <see cref="TakeWritten"/>.</summary>
     public long Written { get; private set; }
 
-    /// <summary>Sets <see cref="Written"/> back.</summary>
-    /// <returns>What it was.</returns>
+    /// <summary>Resets <see cref="Written"/> to zero.</summary>
+    /// <returns>The number of bytes written since the previous reset.</returns>
     public long TakeWritten()
     {
         var written = Written;
@@ -36,28 +40,30 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
         return written;
     }
 
-    /// <summary>A line such as OK.</summary>
-    /// <param name="text">Of our own, without line ends.</param>
+    /// <summary>Writes a RESP simple string, such as OK.</summary>
+    /// <param name="text">Trusted text that contains no line breaks.</param>
     public void Simple(string text) => Line('+', text);
 
-    /// <summary>OK.</summary>
+    /// <summary>Writes the simple string OK.</summary>
     public void Ok() => Put("+OK\r\n"u8);
 
-    /// <summary>An error; its first word says which kind.</summary>
-    /// <param name="text">Line ends in it become spaces: it may name what the client sent.</param>
+    /// <summary>Writes a RESP error. The first word of the message identifies the kind of error.</summary>
+    /// <param name="text">
+    /// The error message. Line breaks are replaced with spaces, because the message may contain client input.
+    /// </param>
     public void Error(string text)
     {
         FirstError ??= text;
         Line('-', text.Replace('\r', ' ').Replace('\n', ' '));
     }
 
-    /// <summary>A whole number.</summary>
+    /// <summary>Writes a RESP integer.</summary>
     public void Integer(long number) => Head((byte)':', number);
 
-    /// <summary>1 or 0: Redis has no truth values but for some RESP3 answers that Firecloud has not.</summary>
+    /// <summary>Writes a Boolean as the integer 1 or 0, as Redis does for all of the commands that Firecloud supports.</summary>
     public void Flag(bool value) => Put(value ? ":1\r\n"u8 : ":0\r\n"u8);
 
-    /// <summary>Bytes, or null.</summary>
+    /// <summary>Writes a bulk string, or a RESP null if the value is null.</summary>
     public void Bulk(byte[]? value)
     {
         if (value is null)
@@ -66,7 +72,7 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
             Bulk(value.AsSpan());
     }
 
-    /// <summary>Bytes.</summary>
+    /// <summary>Writes a bulk string.</summary>
     public void Bulk(ReadOnlySpan<byte> value)
     {
         if (value.Length > MostInOnePiece || IsMuted)
@@ -76,7 +82,7 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
             Put(End);
             return;
         }
-        // Each piece takes the pipe's lock.
+        // Write the header, value and terminator into one span, because each separate write takes the pipe's lock.
         var room = output.GetSpan(MostOfHead + value.Length + End.Length);
         var length = WriteHead(room, (byte)'$', value.Length);
         value.CopyTo(room[length..]);
@@ -86,10 +92,10 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
         Written += length;
     }
 
-    /// <summary>Text as UTF-8.</summary>
+    /// <summary>Writes text as a UTF-8 bulk string.</summary>
     public void Bulk(string text) => Bulk(Encoding.UTF8.GetBytes(text).AsSpan());
 
-    /// <summary>Text for people, which clients of RESP3 print as it is.</summary>
+    /// <summary>Writes human-readable text as a RESP3 verbatim string, or as a bulk string in RESP2.</summary>
     public void Verbatim(string text)
     {
         if (Protocol == 2)
@@ -104,22 +110,22 @@ internal sealed class RespWriter(IBufferWriter<byte> output)
         Put(End);
     }
 
-    /// <summary>No value.</summary>
+    /// <summary>Writes a null value.</summary>
     public void Null() => Put(Protocol == 2 ? "$-1\r\n"u8 : "_\r\n"u8);
 
-    /// <summary>No values: what EXEC answers where a watched key has changed.</summary>
+    /// <summary>Writes a null array, which EXEC returns when a watched key has changed.</summary>
     public void NullArray() => Put(Protocol == 2 ? "*-1\r\n"u8 : "_\r\n"u8);
 
-    /// <summary>So many values follow.</summary>
+    /// <summary>Writes the header of an array with the given number of elements.</summary>
     public void Array(int count) => Head((byte)'*', count);
 
-    /// <summary>So many values follow, as a message that is no answer.</summary>
+    /// <summary>Writes the header of a push message with the given number of elements. RESP2 encodes it as an array.</summary>
     public void Push(int count) => Head(Protocol == 2 ? (byte)'*' : (byte)'>', count);
 
-    /// <summary>So many pairs follow.</summary>
+    /// <summary>Writes the header of a map with the given number of key-value pairs. RESP2 encodes it as a flat array.</summary>
     public void Map(int pairs) => Head(Protocol == 2 ? (byte)'*' : (byte)'%', Protocol == 2 ? 2L * pairs : pairs);
 
-    /// <summary>So many values in no order follow.</summary>
+    /// <summary>Writes the header of a set with the given number of elements. RESP2 encodes it as an array.</summary>
     public void Set(int count) => Head(Protocol == 2 ? (byte)'*' : (byte)'~', count);
 
     private void Line(char kind, string text) =>
