@@ -13,7 +13,7 @@ internal static class DotnetSdk
     /// <summary>Runs a command that builds projects outside the solution.</summary>
     public static Task<Finished> RunAsync(ProcessStartInfo info)
     {
-        // The MSBuild variables belong to the "dotnet test" command that started this process.
+        // Remove the MSBuild variables, because they were inherited from the "dotnet test" command that started this process.
         var inherited = info.Environment.Keys.Where(name => name.StartsWith("MSBUILD", StringComparison.OrdinalIgnoreCase));
         foreach (var name in inherited.ToList())
             info.Environment.Remove(name);

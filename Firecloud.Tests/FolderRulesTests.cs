@@ -1,4 +1,4 @@
-// FolderRulesTests.cs - the rules of the house that a compiler does not keep; each failure says what to do instead.
+// Tests the repository conventions that the compiler cannot enforce. Each failure message explains how to fix the violation.
 using System.Reflection;
 using System.Text.RegularExpressions;
 using ArchUnitNET.Loader;
@@ -16,36 +16,36 @@ public partial class FolderRulesTests
 
     private static readonly string Root = Command.Root;
 
-    // Banned text, where, and what replaces it.
+    // Each entry has a banned pattern, the paths in which it is banned, and the alternative to use.
     private static readonly (string Banned, string Where, string Instead)[] Bans =
     [
         (
             @"using System\.(Net|IO(?!\.Hashing)|Threading|Timers)\b",
             "Firecloud.Protocol/",
-            "inputs of the state machine; the driver has sockets, files and timers"
+            "the state machine's inputs, because sockets, files and timers belong to the hosting actor"
         ),
         (
             @"\b(DateTime|DateTimeOffset|TimeProvider|Stopwatch)\b|Environment\.Tick",
             "Firecloud.Protocol/",
-            "the nowMs that OnTick was given"
+            "the nowMs argument of OnTick"
         ),
         (
             @"Random\.Shared|new Random\(|RandomNumberGenerator|Guid\.NewGuid",
             "Firecloud.Protocol/",
-            "the Random given to the constructor, so that a seed replays"
+            "the Random passed to the constructor, so that a seed reproduces a run"
         ),
         (
             @"\b(Thread|Timer|Monitor|Interlocked)\b|\block \(|Task\.(Run|Delay)|\bawait\b",
             "Firecloud.Protocol/",
-            "nothing: one thread drives a state machine"
+            "synchronous code without locks, because a state machine runs on a single thread"
         ),
         (
             @"Environment\.TickCount|\bDateTime(Offset)?\.(UtcNow|Now|Today)\b",
             "Firecloud.(?!Transport/Timing/Clocks.cs)(Transport|Actors|Client|Extensions|Akka.Hosting|Host)/",
             "the TimeProvider of the node, client or server, so that tests can run on virtual time"
         ),
-        (@"using (Akka|System\.Net)", "Firecloud.Actors/Storage/", "plain types; the replica's actor drives the store"),
-        // The transport has threads of its own, which may wait.
+        (@"using (Akka|System\.Net)", "Firecloud.Actors/Storage/", "plain .NET types, because only the replica actor calls the store"),
+        // The transport is exempt because it has dedicated threads, which may block.
         (@"Thread\.Sleep", "Firecloud.(Actors|Client|Host)/", "a timer of the actor, or await Task.Delay"),
         (
             @"Newtonsoft|BinaryFormatter",
@@ -55,7 +55,7 @@ public partial class FolderRulesTests
         (@"\.Result;|\.GetAwaiter\(\)\.GetResult\(\)", "Firecloud.(Protocol|Actors|Client)/", "await, or PipeTo in an actor"),
     ];
 
-    // Longer than allowed, with the reason.
+    // The files that may exceed the line limit, each with the reason for the exception.
     private static readonly Dictionary<string, string> LongFiles = [];
 
     public static TheoryData<string, string, string> AllBans
@@ -82,10 +82,11 @@ public partial class FolderRulesTests
                 Assert.False(Regex.IsMatch(code, banned), $"{path}:{i + 1}: {code.Trim()}\nUse {instead}.");
             }
         }
-        Assert.True(looked > 0, $"no file matches {where}");
+        Assert.True(looked > 0, $"No source file matches the path pattern {where}.");
     }
 
-    // Which assembly knows which the compiler checks. Within Firecloud.Actors a folder is a namespace.
+    // The compiler enforces the dependencies between assemblies. This test checks those between the namespaces of
+    // Firecloud.Actors.
     [Fact]
     public void Folders_use_what_the_architecture_says_and_nothing_else()
     {
@@ -118,11 +119,11 @@ public partial class FolderRulesTests
         {
             Assert.True(
                 order.IndexOf(used) > order.IndexOf(folder),
-                $"docs/architecture.md: {used}/ does not stand below {folder}/, which uses it."
+                $"docs/architecture.md must list {used}/ below {folder}/, because {folder}/ depends on it."
             );
             Assert.True(
                 arrows.Exists(a => a.From == folder && a.To == used),
-                $"docs/architecture.md: {folder}/ uses nothing of {used}/."
+                $"docs/architecture.md lists a dependency of {folder}/ on {used}/ that does not exist in the code."
             );
         }
         foreach (var (from, to, where) in arrows)
@@ -130,8 +131,8 @@ public partial class FolderRulesTests
             var isAllowed = rows.TryGetValue(from, out var uses) && uses.Contains(to);
             Assert.True(
                 isAllowed,
-                $"{where}, and docs/architecture.md has no arrow from {from}/ to {to}/. "
-                    + "Move what both need into a folder below them, or let the one above hand it in."
+                $"{where}, but docs/architecture.md does not allow {from}/ to depend on {to}/. "
+                    + "Move the shared code into a lower layer, or inject the dependency from the higher layer."
             );
         }
 
@@ -139,7 +140,7 @@ public partial class FolderRulesTests
             name?.StartsWith($"{House}.", StringComparison.Ordinal) == true ? name[(House.Length + 1)..].Split('.')[0] : "";
     }
 
-    // What the test above rests on.
+    // The architecture test infers a type's directory from its namespace, so the two must match.
     [Fact]
     public void In_actors_a_folder_is_a_namespace()
     {
@@ -151,8 +152,8 @@ public partial class FolderRulesTests
         }
     }
 
-    // A record prints all its properties. One that makes another such record prints without end, which no process survives;
-    // and every message may be printed into a log.
+    // The generated ToString of a record prints all properties. A computed property of the record's own type therefore causes a
+    // stack overflow, which terminates the process as soon as the record is logged.
     [Fact]
     public void No_record_prints_itself_without_end()
     {
@@ -167,13 +168,13 @@ public partial class FolderRulesTests
             foreach (var property in record.GetProperties(BindingFlags.Instance | BindingFlags.Public))
                 Assert.True(
                     property.PropertyType != record || property.CanWrite,
-                    $"{record.Name}.{property.Name} has to be a method."
+                    $"{record.Name}.{property.Name} must be a method, because a computed property of the record's own type makes ToString recurse."
                 );
         }
     }
 
-    // CSharpier wraps code, and scripts/test.sh asks it. What it leaves alone are comments, and texts, which stay in one piece so
-    // that they are found.
+    // CSharpier wraps code but not comments, so this test checks the line length. Lines with string literals are exempt, so that
+    // messages stay searchable.
     [Fact]
     public void Lines_are_short_but_for_texts()
     {
@@ -199,14 +200,14 @@ public partial class FolderRulesTests
         Assert.True(
             tooLong.Count == 0,
             $"{string.Join(", ", tooLong.Select(s => $"{s.Path} has {s.Lines.Length} lines"))}; "
-                + $"fewer than {MostLines} are allowed: split by concept, or write the reason into LongFiles."
+                + $"a file must have fewer than {MostLines} lines. Split the file, or add it to LongFiles with a reason."
         );
         Assert.All(LongFiles.Keys, path =>
             Assert.True(File.ReadAllLines(Path.Combine(Root, path)).Length < MostLines + 50, path)
         );
     }
 
-    // What a generator completes must be partial, and is written once.
+    // A type may be partial for a source generator, but it must have only one hand-written declaration.
     [Fact]
     public void Classes_are_made_of_parts_and_not_spread_over_files()
     {
@@ -216,7 +217,7 @@ public partial class FolderRulesTests
         foreach (var spread in declared.GroupBy(d => d.Item2.Groups[1].Value).Where(d => d.Count() > 1))
         {
             Assert.Fail(
-                $"{spread.Key} is in {string.Join(", ", spread.Select(d => d.Path))}: make objects with one job each, and one of the others."
+                $"{spread.Key} is declared in {string.Join(", ", spread.Select(d => d.Path))}. Split it into separate classes with one responsibility each."
             );
         }
     }
@@ -253,7 +254,7 @@ public partial class FolderRulesTests
                 .First(l => !SettingWritten().IsMatch(l) && !l.EndsWith('{'));
             Assert.True(
                 above.StartsWith('#'),
-                $"reference.conf:{i + 1}: {lines[i].Trim()}: say unit, range and what more or less of it costs."
+                $"reference.conf:{i + 1}: {lines[i].Trim()} has no comment. Document the unit, the range and the effect of changing the value."
             );
         }
     }
@@ -261,7 +262,7 @@ public partial class FolderRulesTests
     [Fact]
     public void The_wire_format_documents_every_kind_of_message()
     {
-        // The datagram section has its own kinds, with independent numbers.
+        // The datagram section is skipped because it numbers its packet kinds independently of the message kinds.
         var document = File.ReadLines(Path.Combine(Root, "docs/wire-format.md"))
             .TakeWhile(l => l != "## Below Akka: the datagram")
             .ToArray();
@@ -270,7 +271,7 @@ public partial class FolderRulesTests
             var listed =
                 document.Contains($"## {(byte)kind} {kind}")
                 || document.Any(l => l.StartsWith($"| {(byte)kind} {kind} |", StringComparison.Ordinal));
-            Assert.True(listed, $"docs/wire-format.md lacks {(byte)kind} {kind}: give it a heading or a line of a table.");
+            Assert.True(listed, $"docs/wire-format.md does not document {(byte)kind} {kind}. Add a heading or a table row for it.");
         }
         Assert.DoesNotContain(document, l =>
             KindHeading().Match(l) is { Success: true } m && !Enum.IsDefined((MessageKind)byte.Parse(m.Groups[1].Value, null))
@@ -307,7 +308,7 @@ public partial class FolderRulesTests
         Assert.All(files, file => Assert.Contains($"| `{file}` |", document, StringComparison.Ordinal));
     }
 
-    // Comments may name what code may not.
+    // Removes a line's comment, because comments may mention banned APIs.
     private static string Code(string line)
     {
         var comment = line.IndexOf("//", StringComparison.Ordinal);
@@ -329,7 +330,7 @@ public partial class FolderRulesTests
     [GeneratedRegex(@"`(\w+)/`")]
     private static partial Regex FolderNamed();
 
-    [GeneratedRegex("""reader\s*\.(?!Wrong|Name)\w+\(\s*"([a-z0-9.-]+)["]""")]
+    [GeneratedRegex("""reader\s*\.(?!InvalidSetting|GetFullName)\w+\(\s*"([a-z0-9.-]+)["]""")]
     private static partial Regex SettingRead();
 
     [GeneratedRegex(@"\bpartial (?:class|struct|record|interface)(?: struct| class)? (\w+)")]

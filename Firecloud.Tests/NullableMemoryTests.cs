@@ -53,7 +53,7 @@ public sealed class NullableMemoryTests
         ];
     }
 
-    // Matches a converted null literal, and a converted array whose result is wrapped in Nullable<T>.
+    // Matches a null literal that is converted to a memory type, or an array conversion whose result is wrapped in Nullable<T>.
     private static bool MayLoseNull(Instruction instruction) =>
         instruction.OpCode == OpCodes.Ldnull
             ? ConvertsArray(Following(instruction))

@@ -50,7 +50,8 @@ public sealed class EtcdConnectionTests
         Assert.Equal(succeeded, done);
     }
 
-    // Runs one call and asserts that it sent exactly one request. A null response stands for the status Unavailable.
+    // Runs one call and asserts that the call sent exactly one request. If the response is null, the fake etcd server fails the
+    // request with the gRPC status Unavailable.
     private static async Task<(object Request, bool Done)> RunAsync(Kind kind, object? response)
     {
         var etcd = new FakeEtcd(response);

@@ -4,7 +4,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>The parts of the load that decide what its figures mean.</summary>
+/// <summary>
+/// Tests the parts of the benchmark load generator that affect its measurements: the key distribution and the pacing of calls.
+/// </summary>
 public sealed class LoadTests
 {
     [Theory]
@@ -20,13 +22,14 @@ public sealed class LoadTests
         for (var i = 0; i < draws; i++)
             counts[chooser.NextRank()]++;
 
-        // The first two ranks are exact in the generator; the others are an approximation of the sum by an integral.
+        // The generator computes the probabilities of the first two ranks exactly. The other ranks need a larger tolerance
+        // because the generator approximates their sum with an integral.
         foreach (var (rank, tolerance) in new[] { (0, 0.03), (1, 0.05), (9, 0.25), (99, 0.25) })
         {
             var expected = draws * Math.Pow(rank + 1, -skew) / zeta;
             Assert.True(
                 Math.Abs(counts[rank] - expected) < tolerance * expected,
-                $"rank {rank}: {counts[rank]} times, {expected:f0} expected"
+                $"Rank {rank} was chosen {counts[rank]} times, expected about {expected:f0}."
             );
         }
         Assert.Equal(draws, counts.Sum());
@@ -59,8 +62,9 @@ public sealed class LoadTests
     [Fact]
     public async Task A_store_that_stops_for_a_moment_delays_all_calls_that_were_due_in_it()
     {
-        // One client, a call each millisecond, answered at once but for one pause of 200 ms. In a closed loop one call sees the
-        // pause; with a rate all that were due in it do, about half of them by 100 ms and more.
+        // One client starts a call every millisecond, and the store responds immediately except for one pause of 200 ms. In a
+        // closed loop, only one call would observe the pause. At a fixed rate, the pause delays every call that was scheduled
+        // during it, and about half of those calls are delayed by 100 ms or more.
         using var window = new Window();
         var store = new PausingStore(after: 100, TimeSpan.FromMilliseconds(200));
         var callers = new PacedCallers([store], new Workload { Rate = 1000 }, window, seed: 1);
@@ -71,8 +75,8 @@ public sealed class LoadTests
         window.Close();
         var times = window.Times();
         var late = times.RecordedValues().Where(v => v.ValueIteratedTo > 100_000).Sum(v => v.CountAddedInThisIterationStep);
-        Assert.True(late >= 80, $"{late} calls of {times.TotalCount} took more than 100 ms");
-        Assert.True(times.GetValueAtPercentile(100) >= 190_000, $"the longest took {times.GetValueAtPercentile(100)} us");
+        Assert.True(late >= 80, $"Only {late} of {times.TotalCount} calls took more than 100 ms, expected at least 80.");
+        Assert.True(times.GetValueAtPercentile(100) >= 190_000, $"The slowest call took only {times.GetValueAtPercentile(100)} us.");
         Assert.Equal(0, window.NotDone);
     }
 
@@ -112,7 +116,7 @@ public sealed class LoadTests
         public ValueTask DisposeAsync() => ValueTask.CompletedTask;
     }
 
-    /// <summary>Answers on a thread of its own, and stops once.</summary>
+    /// <summary>A fake store that completes calls on the thread pool and pauses once, after the given number of calls.</summary>
     private sealed class PausingStore(int after, TimeSpan pause) : IConnection
     {
         private readonly TaskCompletionSource _enough = new(TaskCreationOptions.RunContinuationsAsynchronously);

@@ -8,7 +8,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>Tables, plots, and what the load says to other stores.</summary>
+/// <summary>
+/// Tests the tables and plots of benchmark reports, and the RESP encoding that the load generator uses for other stores.
+/// </summary>
 public sealed class ReportTests
 {
     [Fact]
@@ -66,7 +68,7 @@ public sealed class ReportTests
         var svg = XDocument.Parse(new Plot("a < b", "x", "y", [new Line("line", [(1, 10), (10, 100), (100, 1000)])]).ToSvg());
         var dots = svg.Descendants()
             .Where(e => e.Name.LocalName == "ellipse")
-            .SkipLast(1) // The last marker belongs to the legend.
+            .SkipLast(1) // The last marker belongs to the plot's legend.
             .Select(e => ((double)e.Attribute("cx")!, (double)e.Attribute("cy")!))
             .ToArray();
         Assert.Equal(3, dots.Length);
@@ -75,7 +77,7 @@ public sealed class ReportTests
         Assert.True(dots[2].Item1 > dots[0].Item1 && dots[2].Item2 < dots[0].Item2);
     }
 
-    // The labels need an installed font.
+    // The plot can render its labels only if a font is installed on the machine.
     [Fact]
     public void Plot_shows_the_title_the_legend_and_the_original_values_at_the_ticks()
     {

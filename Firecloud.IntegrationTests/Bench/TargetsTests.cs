@@ -5,7 +5,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Bench;
 
-/// <summary>What is read from redis-benchmark, and what targets are held against.</summary>
+/// <summary>Tests the parsing of redis-benchmark output and the comparison of measurements with performance targets.</summary>
 public sealed class TargetsTests
 {
     private const string Head =
@@ -44,7 +44,7 @@ public sealed class TargetsTests
             new("b", "too much", 5, ours) { AtMost = true },
             new("c", "absent", 1, ours) { Theirs = absent },
         ];
-        // The ratio of the medians would be 6 / 2.
+        // The per-round ratios are 2, 3 and 1, so their median is 2. The ratio of the medians would be 6 / 2 = 3.
         var measured = new Dictionary<Figure, List<double>> { [ours] = [2, 6, 8], [theirs] = [1, 2, 8] };
         Assert.Equal(
             "| target | --only | wanted | measured |  |\n| --- | --- | --- | --- | --- |\n"

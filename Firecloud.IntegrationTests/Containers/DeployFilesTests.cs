@@ -6,7 +6,9 @@ using YamlDotNet.RepresentationModel;
 
 namespace Firecloud.IntegrationTests.Containers;
 
-/// <summary>deploy/kubernetes.yaml fits together, and every variable in it is a setting.</summary>
+/// <summary>
+/// Checks that deploy/kubernetes.yaml is consistent and that each of its environment variables is a valid setting.
+/// </summary>
 public sealed class DeployFilesTests
 {
     private readonly List<YamlNode> _objects = Read("kubernetes.yaml");

@@ -8,7 +8,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Containers;
 
-/// <summary>The image, built, pushed and run as deploy/compose.yaml says.</summary>
+/// <summary>Builds the container image, pushes it to a local registry, and runs it with deploy/compose.yaml.</summary>
 public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
 {
     private static readonly string Sources = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Containers");
@@ -25,14 +25,14 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
 
     public async Task InitializeAsync()
     {
-        var runtime = Path.Combine(_folder, "runc"); // podman goes by the name
+        var runtime = Path.Combine(_folder, "runc"); // Podman identifies the runtime by its file name.
         File.CreateSymbolicLink(runtime, Path.Combine(Sources, "oci-runtime.py"));
         await File.WriteAllTextAsync(Path.Combine(_folder, "containers.conf"), $"[engine]\nruntime = \"{runtime}\"\n");
         await File.WriteAllTextAsync(
             Path.Combine(_folder, "registry.yml"),
             $"version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {_folder}/registry\nhttp:\n  addr: 127.0.0.1:{_ports[8]}\n"
         );
-        // Other tests may have the ports that people get.
+        // Replace the default host ports with free ports, because other tests may be using the defaults.
         var compose = await File.ReadAllTextAsync(Path.Combine(Command.Root, "deploy", "compose.yaml"));
         for (var i = 0; i < 4; i++)
         {
@@ -127,12 +127,13 @@ public sealed class ImageTests(ITestOutputHelper output) : IAsyncLifetime
     }
 
     /// <summary>
-    /// Needs podman, podman-compose, runc and docker-registry, all Debian's, and a machine that lets containers run.
+    /// Marks a test that needs the Debian packages podman, podman-compose, runc and docker-registry, and a machine that is
+    /// allowed to run containers.
     /// </summary>
     [AttributeUsage(AttributeTargets.Method)]
     private sealed class ContainersFactAttribute : FactAttribute
     {
-        // This machine's own files, as a container.
+        // The podman arguments for a trial container that uses the host's root file system and therefore needs no image.
         private static readonly string[] Trial = ["run", "--rm", "--network", "podman", "--rootfs", "/:O", "true"];
 
         public ContainersFactAttribute() =>

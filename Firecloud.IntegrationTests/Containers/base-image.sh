@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# base-image.sh IMAGE - an image with nothing but this machine's own .NET and the libraries that it needs, as Microsoft's chiseled ones
-# are, which can't be had everywhere.
+# Usage: base-image.sh IMAGE
+#
+# Builds and pushes a minimal base image that contains only the local .NET runtime and its native libraries. The image replaces
+# Microsoft's chiseled images, which cannot be downloaded in every test environment.
 set -euo pipefail
 folder="$(mktemp -d)"
 trap 'rm -rf "$folder"' EXIT

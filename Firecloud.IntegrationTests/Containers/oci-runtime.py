@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs runc without limits of its own: a machine that is a container itself may not be allowed to set any."""
+"""Runs runc without resource limits (rlimits), because a test host that is itself a container may not be allowed to set them."""
 import json
 import os
 import sys

@@ -4,12 +4,14 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>What docs/operations.md says of changing members is done here as it stands there, at other addresses.</summary>
+/// <summary>
+/// Runs the membership commands in docs/operations.md as written, with the addresses replaced by those of a test cluster.
+/// </summary>
 public sealed partial class MemberPagesTests(ITestOutputHelper output)
 {
     private const string Program = "/opt/firecloud/Firecloud.Host";
 
-    // By the last number of the address there; and the place that each newcomer's settings name.
+    // Maps the last octet of each new node's address in the document to the member slot that the node is configured with.
     private static readonly Dictionary<int, int> Places = new()
     {
         [5] = 3,
@@ -24,7 +26,7 @@ public sealed partial class MemberPagesTests(ITestOutputHelper output)
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations.md"));
         var section = page[page.IndexOf("## Change the members", StringComparison.Ordinal)..];
         section = section[..section.IndexOf("## What happens", StringComparison.Ordinal)];
-        await cluster.CrashAsync(3); // the machine that is dead
+        await cluster.CrashAsync(3); // The document assumes that this node has failed.
         var commands = section.Split('\n').Where(l => l.StartsWith(Program, StringComparison.Ordinal)).ToList();
         Assert.Equal(7, commands.Count);
         foreach (var command in commands)

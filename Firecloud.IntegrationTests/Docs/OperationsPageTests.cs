@@ -5,7 +5,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>docs/operations.md sets up four machines, command by command as it stands there.</summary>
+/// <summary>Runs the setup commands in docs/operations.md as written against four simulated machines.</summary>
 public sealed partial class OperationsPageTests(ITestOutputHelper output) : IDisposable
 {
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-machines-").FullName;
@@ -17,7 +17,7 @@ public sealed partial class OperationsPageTests(ITestOutputHelper output) : IDis
     {
         var page = await File.ReadAllTextAsync(Path.Combine(Command.Root, "docs", "operations.md"));
         var steps = page[page.IndexOf("## 1. ", StringComparison.Ordinal)..page.IndexOf("## 6. ", StringComparison.Ordinal)];
-        // What is built there is built beside the repository here.
+        // Redirect the documented build/ output to a temporary directory, so that the test does not write into the repository.
         var blocks = Block()
             .Matches(steps)
             .Select(m => m.Groups[1].Value.Replace("build/", $"{_folder}/", StringComparison.Ordinal))
@@ -26,7 +26,8 @@ public sealed partial class OperationsPageTests(ITestOutputHelper output) : IDis
         var look = blocks[4].Split('\n');
         var status = Assert.Single(look, l => l.EndsWith(" status", StringComparison.Ordinal));
 
-        // The solution build has already run the analyzers. Without them, this build reuses the output of scripts/test.sh.
+        // The solution build has already run the analyzers. With the analyzers disabled, this build can reuse the output of
+        // scripts/test.sh.
         Succeeded(await DotnetSdk.RunInRepositoryAsync(Command.Program("env", "RunAnalyzers=false", "bash", "-ec", blocks[0])));
         var script = Path.Combine(_folder, "script");
         await File.WriteAllTextAsync(
@@ -40,7 +41,7 @@ public sealed partial class OperationsPageTests(ITestOutputHelper output) : IDis
         );
         var machines = Path.Combine(Command.Root, "Firecloud.IntegrationTests", "Docs", "four-machines.sh");
         var said = Succeeded(await DotnetSdk.RunAsync(Command.Program("env", "-C", Command.Root, machines, script)));
-        Assert.Matches(@"10\.0\.0\.1:8808 +voting, serves +5, 3 needed", said);
+        Assert.Matches(@"10\.0\.0\.1:8808 +voting, serving +5 \(quorum: 3\)", said);
         Assert.EndsWith("done\nhello\n", said, StringComparison.Ordinal);
     }
 

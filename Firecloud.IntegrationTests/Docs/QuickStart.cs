@@ -2,7 +2,9 @@ using Firecloud.Client;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>README.md's example: between the two marks it is the same text, and Processes/ServingTests runs it.</summary>
+/// <summary>
+/// The example from README.md. The code between the two marker comments must match the README, and ServingTests runs that code.
+/// </summary>
 internal static class QuickStart
 {
     public static async Task RunAsync(string[] nodes)

@@ -1,5 +1,5 @@
-// SampleOutsideTests.cs - the packages as a newcomer uses them: README's example in a new project, the samples, and the tool.
-// None of this repository's settings apply there.
+// Tests the NuGet packages as a new user would use them: the README example in a new project, the samples, and the .NET tool. The
+// projects are built outside the repository, so the repository's build settings do not apply.
 using System.Diagnostics;
 using System.Runtime.InteropServices;
 using System.Text.RegularExpressions;
@@ -8,7 +8,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Docs;
 
-/// <summary>The packages of this build, and the samples beside them.</summary>
+/// <summary>
+/// A fixture that packs the current build and copies the samples next to the packages in a temporary directory.
+/// </summary>
 public sealed class PackedSamples : IAsyncLifetime
 {
     private const string Configuration =
@@ -30,7 +32,7 @@ public sealed class PackedSamples : IAsyncLifetime
             Directory.CreateDirectory(Path.GetDirectoryName(Path.Combine(Folder, path))!);
             File.Copy(file, Path.Combine(Folder, path));
         }
-        // Those of an earlier build have the same version, and NuGet would take them.
+        // Delete cached Firecloud packages, because those of an earlier build have the same version and NuGet would prefer them.
         var known = (await RunAsync(Command.Root, "nuget", "locals", "global-packages", "--list")).Output.Split(": ")[1].Trim();
         foreach (var old in Directory.GetDirectories(known, "firecloud*"))
             Directory.Delete(old, recursive: true);
@@ -47,7 +49,7 @@ public sealed class PackedSamples : IAsyncLifetime
         return Task.CompletedTask;
     }
 
-    /// <summary>Builds a sample and returns its program.</summary>
+    /// <summary>Builds a sample and returns the path of its assembly.</summary>
     public async Task<string> BuildAsync(string sample)
     {
         var folder = Path.Combine(Folder, sample);
@@ -94,12 +96,13 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
         Assert.True(ran.ExitCode == 0, $"{ran}");
         Assert.Matches(@"^hello, version 1\.\S+\s+visit \d+\s+$", ran.Output);
 
-        File.Delete(Path.ChangeExtension(program, ".deps.json")); // with it the runtime itself would notice
+        // With deps.json, the .NET host would detect the missing assembly before Firecloud does.
+        File.Delete(Path.ChangeExtension(program, ".deps.json"));
         File.Delete(Path.Combine(folder, "out", "Google.Protobuf.dll"));
         var broken = await PackedSamples.RunAsync(folder, program);
         Assert.NotEqual(0, broken.ExitCode);
-        Assert.Contains("The installation is broken: Firecloud.Transport", broken.Errors, StringComparison.Ordinal);
-        Assert.Contains("needs Google.Protobuf 3.", broken.Errors, StringComparison.Ordinal);
+        Assert.Contains("The installation is incomplete: Firecloud.Transport", broken.Errors, StringComparison.Ordinal);
+        Assert.Contains("requires Google.Protobuf 3.", broken.Errors, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -107,12 +110,12 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
     {
         var program = await samples.BuildAsync("console");
         var bytes = new DirectoryInfo(Path.GetDirectoryName(program)!).EnumerateFiles("*.dll").Sum(file => file.Length);
-        Assert.InRange(bytes, 1, 10_000_000); // what every application carries for the client
+        Assert.InRange(bytes, 1, 10_000_000); // Limits the size that the client library adds to an application.
         CheckConsole(await PackedSamples.RunAsync(samples.Folder, program, _node));
     }
 
-    // Trimming without dynamic code has the same restrictions as Native AOT and builds faster. It still takes about a minute,
-    // so the default run relies on the trimming and AOT analyzers of the solution build.
+    // Trimming without dynamic code has the same restrictions as Native AOT and builds faster. The build still takes about a
+    // minute, so the default test run relies on the trimming and AOT analyzers of the solution build.
     [Fact, Trait("Category", "Soak")]
     public async Task Console_sample_runs_when_it_is_trimmed()
     {
@@ -124,7 +127,8 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
             ]
         );
         Assert.True(published.ExitCode == 0, $"{published}");
-        Assert.DoesNotContain("'Firecloud.", published.Output, StringComparison.Ordinal); // no warnings of our own
+        // Firecloud assemblies must cause no trimming warnings.
+        Assert.DoesNotContain("'Firecloud.", published.Output, StringComparison.Ordinal);
         CheckConsole(
             await Command.RunAsync(Command.Program(Path.Combine(samples.Folder, "console", "trimmed", "console"), _node))
         );
@@ -133,13 +137,13 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
     private static void CheckConsole(Finished ran)
     {
         Assert.True(ran.ExitCode == 0, $"{ran}");
-        Assert.Matches(@"^hello\s+run \d\s+nobody else has the lock; token \w{58}\s+there is greeting\s+$", ran.Output);
+        Assert.Matches(@"^hello\s+run \d\s+acquired the lock with fencing token \w{58}\s+found key greeting\s+$", ran.Output);
     }
 
     [Fact]
     public async Task Web_sample()
     {
-        // The README sample uses the same counter.
+        // Reset the counter, because the README example increments the same key.
         Assert.True((await shared.Cluster.Client.DeleteAsync("visits")).IsDone);
         var url = $"http://127.0.0.1:{FreePorts.Tcp(1)[0]}";
         await using var app = ServerProcess.Start(
@@ -166,7 +170,7 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
         var info = PackedSamples.Dotnet(samples.Folder, await samples.BuildAsync("cluster"), port);
         info.Environment["FIRECLOUD_NODE"] = _node;
         await using var app = ServerProcess.Start(info);
-        await UntilAsync(app, "The clock runs here: app, akka://app/user/clock");
+        await UntilAsync(app, "The Clock singleton started on this instance: app, akka://app/user/clock");
     }
 
     [Fact]
@@ -181,7 +185,7 @@ public sealed partial class SampleOutsideTests(SharedCluster shared, PackedSampl
         var firecloud = Path.Combine(samples.Folder, "tools", "firecloud");
         var address = $"127.0.0.1:{FreePorts.Udp(1)[0]}";
         await using var node = ServerProcess.Start(Command.Program(firecloud, "0", address, "--memory"));
-        await UntilAsync(node, "Founding member");
+        await UntilAsync(node, "This node is an initial member");
         var put = Command.Program(firecloud, "put", "greeting", "hello");
         put.Environment["FIRECLOUD_NODES"] = address;
         Assert.Equal(0, (await Command.RunAsync(put)).ExitCode);

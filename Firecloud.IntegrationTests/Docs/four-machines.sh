@@ -1,6 +1,8 @@
 #!/usr/bin/env bash
-# four-machines.sh SCRIPT - runs a script on a machine of its own from which four others, 10.0.0.1 to 10.0.0.4, can be reached by ssh
-# and scp. The machines are network namespaces; each has its own /etc, /opt and /var/lib. systemctl starts what a unit names.
+# Usage: four-machines.sh SCRIPT
+#
+# Runs a script on a simulated administrator's machine that can reach four simulated servers, 10.0.0.1 to 10.0.0.4, with ssh and scp.
+# Each server is a network namespace with its own /etc, /opt and /var/lib. A systemctl stub runs the ExecStart command of a unit.
 set -euo pipefail
 export PATH="$PATH:/usr/sbin:/sbin"
 script="$(realpath "$1")"
@@ -16,7 +18,7 @@ finish() {
 }
 trap finish EXIT
 
-# Number 0 is the administrator's machine, with the bridge.
+# Namespace 0 is the administrator's machine. It contains the bridge that connects the servers.
 ip netns add "$name-0"
 ip -n "$name-0" link set lo up
 ip -n "$name-0" link add bridge type bridge
@@ -39,7 +41,7 @@ bin="$machines_folder/bin"
 mkdir "$bin"
 cat > "$bin/ssh" <<'SSH'
 #!/usr/bin/env bash
-# ssh root@ADDRESS COMMAND
+# A stub that supports only this form: ssh root@ADDRESS COMMAND
 set -euo pipefail
 export machine="$machines_folder/${1#root@}"
 shift
@@ -48,7 +50,7 @@ exec nsenter --net="/run/netns/$(cat "$machine/name")" unshare --mount bash -c '
 SSH
 cat > "$bin/scp" <<'SCP'
 #!/usr/bin/env bash
-# scp -OPTIONS FILE … root@ADDRESS:/FOLDER/
+# A stub that supports only this form: scp -OPTIONS FILE … root@ADDRESS:/DIRECTORY/
 set -euo pipefail
 to="${*: -1}"
 machine="${to%%:*}"
@@ -56,7 +58,7 @@ exec cp -rp "${@:2:$#-2}" "$machines_folder/${machine#root@}${to#*:}"
 SCP
 cat > "$bin/systemctl" <<'SYSTEMCTL'
 #!/usr/bin/env bash
-# systemctl enable --now UNIT
+# A stub that supports only this form: systemctl enable --now UNIT
 set -euo pipefail
 [[ "$1 $2" == "enable --now" ]]
 read -r -a command < <(sed -n 's/^ExecStart=//p' "/etc/systemd/system/$3.service")

@@ -15,9 +15,9 @@ public sealed class ClusterHealthTests
         await cluster.UntilSeenAsync(0);
         var runs = await Task.WhenAll(RunAsync("doctor"), RunAsync("status"), RunAsync("status", "--json"));
         Assert.All(runs, run => Assert.True(run.ExitCode == 1, $"{run}"));
-        Assert.StartsWith($"{cluster.NameOf(0)}  It does not answer.", runs[0].Output, StringComparison.Ordinal);
-        Assert.Matches($"{cluster.NameOf(0)} +silent", runs[1].Output);
-        Assert.Matches($"{cluster.NameOf(3)} +voting, serves", runs[1].Output);
+        Assert.StartsWith($"{cluster.NameOf(0)}  The node is not responding.", runs[0].Output, StringComparison.Ordinal);
+        Assert.Matches($"{cluster.NameOf(0)} +not responding", runs[1].Output);
+        Assert.Matches($"{cluster.NameOf(3)} +voting, serving", runs[1].Output);
         Assert.Equal(
             Enumerable.Range(0, 4).Select(i => (cluster.NameOf(i), i == 0 ? "silent" : "voting", i == 0 ? 1 : 0)),
             JsonNode

@@ -19,9 +19,9 @@ public sealed class DoctorCommandTests
             await File.WriteAllTextAsync(file, $"firecloud {{ {settings} }}");
             var found = await Command.RunAsync(Command.Host("doctor", "--config", file));
             Assert.Equal(1, found.ExitCode);
-            Assert.Contains($"UDP {taken.Client.LocalEndPoint} can't be used", found.Output, StringComparison.Ordinal);
+            Assert.Contains($"Cannot bind to UDP address {taken.Client.LocalEndPoint}", found.Output, StringComparison.Ordinal);
             Assert.Contains("ss -lunp", found.Output, StringComparison.Ordinal);
-            Assert.Contains("/proc/none can't be written", found.Output, StringComparison.Ordinal);
+            Assert.Contains("Cannot write to the data directory /proc/none", found.Output, StringComparison.Ordinal);
         }
         finally
         {
@@ -32,25 +32,26 @@ public sealed class DoctorCommandTests
     [LabFact]
     public async Task What_is_wrong_with_a_machine_is_found_before_the_start()
     {
-        // As another user than the folder's, where the kernel gives less and networks carry less than is wanted.
+        // This script runs the doctor as a user that does not own the data files, with an MTU that is too small and a configured
+        // receive buffer that exceeds the kernel's limit.
         const string Foreign = """
             chown nobody "$1/data" && touch "$1/data/CURRENT" && ip link set lo mtu 1000
             exec setpriv --reuid nobody --regid nogroup --clear-groups dotnet "$0" doctor --config "$1/node.conf"
             """;
         var found = await OnMachineAsync(Foreign);
-        Contains("The network to 127.0.0.2:8808 takes packets of 1000 bytes");
-        Contains("The kernel grants a receive buffer of");
-        Contains("/data/CURRENT belongs to another user");
+        Contains("The path MTU to 127.0.0.2:8808 is 1000 bytes");
+        Contains("The kernel limits the UDP receive buffer to");
+        Assert.Matches(@"does not have write access to \S+/data/CURRENT", found);
         Contains("chown -R nobody");
 
-        // On a small disk whose syncs take 50 ms each.
+        // This script runs the doctor on a 64 MiB disk on which each fsync takes 50 ms.
         const string Slow = """
             mount -t tmpfs -o size=64m tmpfs "$1/data"
             strace -f -qqq -o /dev/null -e trace=fsync -e inject=fsync:delay_exit=50000 dotnet "$0" doctor --config "$1/node.conf"
             """;
         found = await OnMachineAsync(Slow);
-        Contains("has 64 MiB left");
-        Assert.Matches("takes [5-9][0-9] ms to sync a write", found);
+        Contains("has only 64 MiB of free space");
+        Assert.Matches("takes [5-9][0-9] ms per fsync", found);
 
         void Contains(string words) => Assert.Contains(words, found, StringComparison.Ordinal);
     }
@@ -91,7 +92,7 @@ public sealed class DoctorCommandTests
         await using var cluster = await InProcessCluster.StartAsync();
         var found = await Command.RunAsync(Command.Host("doctor", "--node", cluster.NameOf(1), "--node", "127.0.0.1:1"));
         Assert.Equal(
-            (1, "127.0.0.1:1  It does not answer.\n  Start it; look at the last lines of its log.\n"),
+            (1, "127.0.0.1:1  The node is not responding.\n  Check the end of the node's log, and start the node if it is not running.\n"),
             (found.ExitCode, found.Output)
         );
     }

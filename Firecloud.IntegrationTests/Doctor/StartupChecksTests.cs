@@ -5,7 +5,10 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Doctor;
 
-/// <summary><c>doctor --config</c> finds the problems that stop a start, and changes nothing.</summary>
+/// <summary>
+/// Checks that <c>doctor --config</c> reports the problems that prevent a node from starting, and that the command modifies
+/// nothing.
+/// </summary>
 public sealed class StartupChecksTests : IDisposable
 {
     private readonly WorkFolder _work = new();
@@ -32,10 +35,10 @@ public sealed class StartupChecksTests : IDisposable
         Assert.True(run.ExitCode == 1, $"{run}");
         Assert.All(
             [
-                $"TCP {occupied.LocalEndpoint} can't be used (firecloud.http.listen)",
-                "TCP 192.0.2.1:6379 can't be used (firecloud.resp.listen)",
-                "missing.pem can't be used",
-                "holds notes.txt, but no store",
+                $"Cannot listen on TCP address {occupied.LocalEndpoint} (firecloud.http.listen)",
+                "Cannot listen on TCP address 192.0.2.1:6379 (firecloud.resp.listen)",
+                $"Cannot load firecloud.resp.tls.certificate = {_work.Path}/missing.pem",
+                "contains notes.txt but no store",
                 "No.Such.Dispatcher",
             ],
             problem => Assert.Contains(problem, run.Output, StringComparison.Ordinal)
@@ -51,7 +54,7 @@ public sealed class StartupChecksTests : IDisposable
             $"firecloud.http.listen = \"127.0.0.1:{port}\"\nfirecloud.resp.listen = \"127.0.0.1:{port}\""
         );
         Assert.False(Directory.Exists(Path.Combine(_work.Path, "parent")));
-        Assert.Contains($"TCP 127.0.0.1:{port} can't be used (firecloud.resp.listen)", run.Output, StringComparison.Ordinal);
+        Assert.Contains($"Cannot listen on TCP address 127.0.0.1:{port} (firecloud.resp.listen)", run.Output, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -65,7 +68,7 @@ public sealed class StartupChecksTests : IDisposable
 
         var before = Snapshot();
         var runs = await Task.WhenAll(DoctorAsync(data, "firecloud.shards = 7"), DoctorAsync(data, ""));
-        Assert.Contains("shards, configured are 7", runs[0].Output, StringComparison.Ordinal);
+        Assert.Contains("shards, but 7 are configured", runs[0].Output, StringComparison.Ordinal);
         // The doctor may legitimately report a slow disk or a small kernel buffer on the test machine. The test therefore accepts
         // exit code 1 and asserts only that no startup check failed.
         Assert.True(runs[1] is { ExitCode: 0 or 1, Errors: "" }, $"{runs[1]}");

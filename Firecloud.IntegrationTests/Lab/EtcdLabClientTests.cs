@@ -7,7 +7,10 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Checks how the lab's etcd client classifies connection failures. TCP sockets act as the members.</summary>
+/// <summary>
+/// Checks how the etcd client of the fault-injection tests classifies connection failures. Plain TCP sockets act as the etcd
+/// members.
+/// </summary>
 public sealed class EtcdLabClientTests
 {
     private const string Value = "value-of-the-put";
@@ -46,7 +49,7 @@ public sealed class EtcdLabClientTests
         using var member = Bind();
         member.Listen();
         await using var client = new EtcdLabClient([UrlOf(member)]);
-        Assert.Equal(LabAnswer.Unknown("no answer"), await client.RunAsync(Put, TimeSpan.FromMilliseconds(100)));
+        Assert.Equal(LabAnswer.Unknown("timeout"), await client.RunAsync(Put, TimeSpan.FromMilliseconds(100)));
     }
 
     [Fact]
@@ -73,7 +76,7 @@ public sealed class EtcdLabClientTests
 
     private static string UrlOf(Socket member) => $"http://{member.LocalEndPoint}";
 
-    // Accepts a connection and returns it once the value of the put has arrived.
+    // Accepts a connection and returns the connection after the value of the put request has arrived.
     private static async Task<Socket> ReceivePutAsync(Socket member)
     {
         var connection = await member.AcceptAsync().WaitAsync(Timeout);

@@ -3,13 +3,16 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Who has to be served, and the longest time without a success.</summary>
+/// <summary>
+/// Tests how the fault-injection harness computes which clients must be served, and the longest interval without a successful
+/// operation.
+/// </summary>
 public class ExpectationsTests
 {
     private static readonly int[] Weighted = [2, 1, 1, 1];
     private static readonly int[] Equal = [1, 1, 1, 1];
 
-    // The same counts come out of the routers themselves, in Transport/RouterTests.
+    // Transport/RouterTests obtains the same counts from the real routers.
     [Theory]
     [InlineData(true, 212)]
     [InlineData(false, 200)]
@@ -92,11 +95,12 @@ public class ExpectationsTests
     public void Gaps_are_told_apart_by_fault_and_healing()
     {
         var changes = new[] { new Change(0, 0, Split()), new Change(500_000, 500_000, Heal()) };
-        // M: 10 ms steps, but 200 ms before and 60 ms after the healing at 500 ms.
+        // The client of node M succeeds every 10 ms, except during the 200 ms before and the 60 ms after the partition heals at
+        // 500 ms.
         var samples = Steps(0, 0, 300_000)
             .Append(Ok(0, 490_000, 560_000))
             .Concat(Steps(0, 570_000, 900_000))
-            // c: refused from 5 ms on, and done again 90 ms after the healing; one call hangs for 150 ms.
+            // The client of node c is refused from 5 ms until 90 ms after the partition heals. One of the refusals takes 150 ms.
             .Append(No(3, 5_000, 155_000))
             .Append(No(3, 160_000, 161_000))
             .Concat(Steps(3, 590_000, 900_000))
@@ -118,7 +122,8 @@ public class ExpectationsTests
     public void Errors_that_should_not_be_are_those_of_clients_that_had_to_be_served()
     {
         var changes = new[] { new Change(100_000, 110_000, Split()), new Change(500_000, 510_000, Heal()) };
-        // Of c's the second spans the cut, and the third comes while its node is on its way back.
+        // For the client of node c, the second error overlaps the start of the partition and the third error occurs while the
+        // node is reconnecting. Both errors are expected.
         Sample[] samples =
         [
             No(3, 10_000, 20_000),

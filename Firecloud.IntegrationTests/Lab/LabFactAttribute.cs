@@ -3,7 +3,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Marks a test that needs network namespaces. The test is skipped, with the reason, if they are unavailable.</summary>
+/// <summary>
+/// Marks a test that needs Linux network namespaces. If they are unavailable, the test is skipped and reports the reason.
+/// </summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class LabFactAttribute : FactAttribute
 {

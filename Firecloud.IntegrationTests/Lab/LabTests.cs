@@ -4,11 +4,13 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Runs two lab scenarios at half length. Together they cover relaying, a partition, a kill and a restart.</summary>
+/// <summary>
+/// Runs two fault-injection scenarios at half length. Together they cover relaying, a partition, a kill and a restart.
+/// </summary>
 [Collection("Exclusive")]
 public sealed class ShortLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 0.5);
 
-/// <summary>Runs four lab scenarios at full length.</summary>
+/// <summary>Runs four fault-injection scenarios at full length.</summary>
 [Collection("Exclusive"), Trait("Category", "Soak")]
 public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, timeScale: 1)
 {
@@ -22,7 +24,7 @@ public sealed class FullLabTests(ITestOutputHelper output) : LabTests(output, ti
 /// <summary>Runs node processes in separate network namespaces through fault scenarios and checks their availability.</summary>
 public abstract class LabTests(ITestOutputHelper output, double timeScale)
 {
-    // Where the machine itself stands still for longer, errors and gaps say nothing about the nodes.
+    // If the test machine pauses for this long or longer, errors and availability gaps cannot be attributed to the nodes.
     private const double QuietMs = 100;
 
     [LabFact]
@@ -35,7 +37,7 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
     [LabFact]
     public async Task What_a_run_that_was_killed_left_is_removed_by_the_next_one()
     {
-        // As after a kill: everything is there, only the lock is free again.
+        // Simulate a killed run, which leaves its directory, network devices and processes behind but releases its lock.
         var slot = await LabSlot.TakeAsync();
         Directory.CreateDirectory(slot.Folder);
         await RunIpAsync("netns", "add", slot.Namespace(0));
@@ -50,20 +52,20 @@ public abstract class LabTests(ITestOutputHelper output, double timeScale)
             slot.Namespace(0),
             (await Command.RunAsync(Command.Program("ip", "netns", "list"))).Output.Split('\n', ' ')
         );
-        await sleeper.KillAsync(); // returns at once where it is gone
+        await sleeper.KillAsync(); // Returns immediately if the cleanup has already killed the process.
     }
 
     private static async Task RunIpAsync(params string[] arguments) =>
         Assert.Equal(0, (await Command.RunAsync(Command.Program("ip", arguments))).ExitCode);
 
-    // mayBeUnknown: of each client, writes that were under way at an owner when it was killed. A later write of the key may have
-    // replaced the trace of the first attempt before the second one looks for it (protocol.md, section 6, rule 5): then "unknown"
-    // is the right answer.
+    // mayBeUnknown is the number of unknown outcomes allowed per client. Such outcomes come from writes that were in flight when
+    // their shard owner was killed. A later write to the key may evict the first attempt's deduplication entry before the retry
+    // checks for it, and the outcome is then correctly unknown. See the deduplication watermark rule in docs/protocol.md.
     protected async Task RunAsync(string name, string served, int mayBeUnknown = 0)
     {
         var result = await PlayAsync(name);
         Assert.Equal(served, result.AlwaysServed);
-        Assert.All(result.Clients, c => Assert.True(c.Done > 0, $"client {c.Client} was never served"));
+        Assert.All(result.Clients, c => Assert.True(c.Done > 0, $"Client {c.Client} completed no operation."));
         if (result.StallMs >= QuietMs)
             return;
         Assert.All(result.Clients, c =>

@@ -20,7 +20,7 @@ public class ScenarioFileTests
     public void Every_scenario_can_be_read_and_the_documentation_names_it(string name)
     {
         var scenario = ScenarioFile.Parse(name, File.ReadAllText(Path.Combine(ScenarioFile.Folder, $"{name}.txt")));
-        Assert.True(scenario.EndMs >= 8000, "shorter than anything could show");
+        Assert.True(scenario.EndMs >= 8000, "A scenario must run for at least 8 s to produce meaningful results.");
         Assert.Contains($"`{name}`", File.ReadAllText(Path.Combine(Command.Root, "docs", "lab.md")), StringComparison.Ordinal);
     }
 
@@ -63,25 +63,25 @@ public class ScenarioFileTests
     }
 
     [Theory]
-    [InlineData("about x\nat 0 cut M-d\nend 1", "x, line 2: 'd' is not a node")]
-    [InlineData("about x\nat 0 cut Ma\nend 1", "x, line 2: 'Ma' is not a link")]
-    [InlineData("about x\nat 0 cut\nend 1", "x, line 2: It names no link")]
-    [InlineData("about x\nat 0 explode M\nend 1", "x, line 2: 'explode M' is not a fault")]
+    [InlineData("about x\nat 0 cut M-d\nend 1", "x, line 2: Unknown node 'd'")]
+    [InlineData("about x\nat 0 cut Ma\nend 1", "x, line 2: Invalid link 'Ma'")]
+    [InlineData("about x\nat 0 cut\nend 1", "x, line 2: The fault must specify at least one link")]
+    [InlineData("about x\nat 0 explode M\nend 1", "x, line 2: Invalid fault 'explode M'")]
     [InlineData("about x\nat 0 loss 101%\nend 1", "x, line 2: '101' is not a number from 0 to 100")]
     [InlineData("about x\nat soon heal\nend 1", "x, line 2: 'soon' is not a number")]
-    [InlineData("about x\nat 2 heal\nat 1 heal\nend 3", "x, line 3: 1 s is before the line above it")]
-    [InlineData("about x\nat 0 start M\nend 1", "x, line 2: 'start M': node M is Up")]
-    [InlineData("about x\nat 0 wipe M\nend 1", "x, line 2: 'wipe M': node M is Up")]
-    [InlineData("about x\nat 0 kill M\nat 0 kill M\nend 1", "x, line 3: 'kill M': node M is Down")]
-    [InlineData("about x\nat 0 resume M\nend 1", "x, line 2: 'resume M': node M is Up")]
-    [InlineData("about x\nat 0 kill M\nend 1", "x: a scenario ends with everything healed")]
-    [InlineData("about x\nat 0 cut M-a\nend 1", "x: a scenario ends with everything healed")]
-    [InlineData("about x\nat 0 clock a 60\nend 1", "x: a scenario ends with everything healed")]
-    [InlineData("about x\nat 0 fill a\nend 1", "x: a scenario ends with everything healed")]
-    [InlineData("about x\nat 2 heal\nend 1", "x: it ends at 1000 ms, before its last fault")]
-    [InlineData("about x", "x: a line 'end SECONDS' is missing")]
-    [InlineData("end 1", "x: a line 'about TEXT' is missing")]
-    [InlineData("about x\nhello\nend 1", "x, line 2: 'hello' is not a line")]
+    [InlineData("about x\nat 2 heal\nat 1 heal\nend 3", "x, line 3: The time 1 s is earlier than the time of the previous fault")]
+    [InlineData("about x\nat 0 start M\nend 1", "x, line 2: Cannot apply 'start M': node M is Up")]
+    [InlineData("about x\nat 0 wipe M\nend 1", "x, line 2: Cannot apply 'wipe M': node M is Up")]
+    [InlineData("about x\nat 0 kill M\nat 0 kill M\nend 1", "x, line 3: Cannot apply 'kill M': node M is Down")]
+    [InlineData("about x\nat 0 resume M\nend 1", "x, line 2: Cannot apply 'resume M': node M is Up")]
+    [InlineData("about x\nat 0 kill M\nend 1", "x: the scenario must end with all faults healed")]
+    [InlineData("about x\nat 0 cut M-a\nend 1", "x: the scenario must end with all faults healed")]
+    [InlineData("about x\nat 0 clock a 60\nend 1", "x: the scenario must end with all faults healed")]
+    [InlineData("about x\nat 0 fill a\nend 1", "x: the scenario must end with all faults healed")]
+    [InlineData("about x\nat 2 heal\nend 1", "x: the scenario ends at 1000 ms, before its last fault")]
+    [InlineData("about x", "x: the required line 'end SECONDS' is missing")]
+    [InlineData("end 1", "x: the required line 'about TEXT' is missing")]
+    [InlineData("about x\nhello\nend 1", "x, line 2: Invalid line 'hello'")]
     public void What_is_wrong_is_named(string text, string message) =>
         Assert.StartsWith(
             message,
@@ -110,10 +110,10 @@ public class ScenarioFileTests
     }
 
     [Theory]
-    [InlineData("--members 5", "--members is a number from 3 to 4, not '5'")]
-    [InlineData("--peer zookeeper", "--peer is etcd, or firecloud, not 'zookeeper'")]
-    [InlineData("--seconds", "--seconds needs a value")]
-    [InlineData("--fast", "'--fast' is not an option")]
+    [InlineData("--members 5", "--members must be an integer from 3 to 4, but was '5'")]
+    [InlineData("--peer zookeeper", "--peer must be etcd or firecloud, but was 'zookeeper'")]
+    [InlineData("--seconds", "Option --seconds requires a value")]
+    [InlineData("--fast", "Unknown option '--fast'")]
     public void Wrong_arguments_are_named(string arguments, string message) =>
         Assert.StartsWith(
             message,

@@ -4,7 +4,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Lab;
 
-/// <summary>Checks the timeline that the lab draws for a scenario. The labels need an installed font.</summary>
+/// <summary>Checks the SVG timeline of a fault-injection scenario. The labels are rendered only if a font is installed.</summary>
 public sealed class TimelineSvgTests
 {
     [Fact]

@@ -4,7 +4,8 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Native;
 
 /// <summary>
-/// A test that builds C programs and lib739kv.so: where the tools for that are missing it is skipped, and says which.
+/// Marks a test that builds lib739kv.so and C programs. If a build tool is missing, the test is skipped with a reason that names
+/// the tool.
 /// </summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class NativeFactAttribute : FactAttribute
@@ -16,18 +17,18 @@ internal sealed class NativeFactAttribute : FactAttribute
     private static string? FindMissing()
     {
         if (!OperatingSystem.IsLinux())
-            return "lib739kv.so is for Linux.";
+            return "lib739kv.so is supported only on Linux.";
         foreach (var program in new[] { "make", "gcc" })
         {
             if (!Command.IsInstalled(program))
-                return $"{program} is missing; scripts/test.sh installs it where it can.";
+                return $"{program} is not installed. Install it, or run scripts/test.sh, which tries to install it.";
         }
-        // A package that no other project needs, so that building the tests does not bring it.
+        // No other project references the Native AOT compiler package, so building the tests does not restore it.
         var compiler =
             $"runtime.linux-{RuntimeInformation.ProcessArchitecture.ToString().ToLowerInvariant()}.microsoft.dotnet.ilcompiler";
         return Directory.Exists(Path.Combine(PackageFolder(), compiler))
             ? null
-            : $"The native compiler is missing ({compiler}, from NuGet); scripts/test.sh or `make -C Firecloud.Client/Native` brings it.";
+            : $"The Native AOT compiler (NuGet package {compiler}) is missing. Run scripts/test.sh or `make -C Firecloud.Client/Native` to restore it.";
     }
 
     private static string PackageFolder() =>

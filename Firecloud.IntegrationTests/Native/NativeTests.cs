@@ -6,7 +6,7 @@ using PipeTarget = CliWrap.PipeTarget;
 
 namespace Firecloud.IntegrationTests.Native;
 
-/// <summary>lib739kv.so, built by make and called from C and Python, against four processes.</summary>
+/// <summary>Builds lib739kv.so with make and calls the library from C and Python against a cluster of four processes.</summary>
 public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedCluster>, IDisposable
 {
     private static readonly string LibraryFolder = Path.Combine(Command.Root, "Firecloud.Client", "Native");
@@ -24,7 +24,8 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         var run = await Command.RunAsync(Command.Program(program, ["calls", "calls", .. cluster.Addresses]));
         Assert.True(run is { ExitCode: 0, Output: "fine\n" }, $"{run}");
 
-        // What C put everybody sees, and the other way round. What does not fit its rules is a failure, not half of it.
+        // The C library and the .NET client access the same keys. If a value violates the C API's restrictions, kv739_get must
+        // fail instead of returning a truncated value.
         Assert.Equal("mine", (await cluster.Client.GetAsync("calls both")).Result!.Text);
         var values = new[] { "a\0b", "a[b", new string('v', 2049) };
         for (var i = 0; i < values.Length; i++)
@@ -79,7 +80,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
         });
         var threads = Command.Program(program, ["threads", "killed", .. cluster.Addresses]);
         var result = await Command.Execute(threads, input, output, PipeTarget.Null, kill: timeout.Token);
-        Assert.True(result.ExitCode == 0 && lines.ToArray() is ["under way", .., "fine"], string.Join('\n', lines));
+        Assert.True(result.ExitCode == 0 && lines.ToArray() is ["running", .., "fine"], string.Join('\n', lines));
         Assert.False(cluster.Node(0).IsRunning);
     }
 
@@ -106,7 +107,7 @@ public sealed class NativeTests(SharedCluster shared) : IClassFixture<SharedClus
     [NativeFact]
     public async Task Make_says_what_is_missing()
     {
-        // A path with the tools of make's own recipe, and neither dotnet nor a compiler.
+        // Create a PATH that contains the tools that the Makefile recipe uses, but neither dotnet nor a C compiler.
         var tools = Directory.CreateDirectory(Path.Combine(_folder, "tools")).FullName;
         foreach (var tool in new[] { "sh", "grep" })
             File.CreateSymbolicLink(Path.Combine(tools, tool), $"/bin/{tool}");

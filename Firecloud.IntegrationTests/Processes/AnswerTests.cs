@@ -4,7 +4,10 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>What a command prints and returns is what happened, whatever the bytes and wherever they go.</summary>
+/// <summary>
+/// Checks that the output and exit code of a CLI command reflect its outcome, including with binary data and when the output
+/// cannot be written.
+/// </summary>
 public sealed class AnswerTests(InProcessNode node) : IClassFixture<InProcessNode>
 {
     [Fact]
@@ -15,7 +18,7 @@ public sealed class AnswerTests(InProcessNode node) : IClassFixture<InProcessNod
         await AssertNotPrintedAsync("incr counted > /dev/full");
         Assert.Equal("1", (await node.Client.GetAsync("counted")).Result!.Text);
         await AssertNotPrintedAsync("export - | head -c 1000 > /dev/null; exit ${PIPESTATUS[0]}");
-        // The code of a refusal says enough.
+        // A refused command keeps exit code 3 even if its output fails, because that code already means that nothing was changed.
         var refused = await ShellAsync("get there --node 127.0.0.1:1 --timeout 100 --json > /dev/full");
         Assert.True(refused.ExitCode == 3, $"{refused}");
     }
@@ -36,7 +39,7 @@ public sealed class AnswerTests(InProcessNode node) : IClassFixture<InProcessNod
         var lost = await ShellAsync("put broken $'\\xff'");
         Assert.True(
             lost.ExitCode == 2
-                && lost.Errors.Contains("is not UTF-8 text. Give a value's bytes with --stdin", StringComparison.Ordinal),
+                && lost.Errors.Contains("is not valid UTF-8. Use --stdin for a binary value", StringComparison.Ordinal),
             $"{lost}"
         );
         Assert.Null((await node.Client.GetAsync("broken")).Result);
@@ -72,10 +75,10 @@ public sealed class AnswerTests(InProcessNode node) : IClassFixture<InProcessNod
     {
         var ran = await node.RunAsync("load", "--seconds", "1", "--callers", "4");
         Assert.True(ran.ExitCode == 0, $"{ran}");
-        Assert.Matches(@"^put  [\d,]+ per second  half within [\d.]+ ms, 99 % within .*\nget  [\d,]+ per second", ran.Output);
+        Assert.Matches(@"^put  [\d,]+ requests/s  p50 [\d.]+ ms, p99 .*\nget  [\d,]+ requests/s", ran.Output);
         var wrong = await node.RunAsync("load", "--seconds", "0");
         Assert.Equal(
-            (2, "--seconds 0: 1 to 3600 are allowed."),
+            (2, "--seconds 0 is out of range. Specify 1 to 3600."),
             (wrong.ExitCode, wrong.Errors.Split('\n')[0].Replace("firecloud: ", ""))
         );
     }
@@ -87,7 +90,7 @@ public sealed class AnswerTests(InProcessNode node) : IClassFixture<InProcessNod
     {
         var finished = await ShellAsync(command);
         Assert.True(finished.ExitCode == 6, $"{command}: {finished}");
-        Assert.Contains("The standard output did not take the whole answer", finished.Errors, StringComparison.Ordinal);
+        Assert.Contains("Failed to write the complete result to standard output", finished.Errors, StringComparison.Ordinal);
     }
 
     private Task<Finished> ShellAsync(string command)

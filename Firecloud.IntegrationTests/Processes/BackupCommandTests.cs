@@ -24,7 +24,7 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         Assert.Equal(status.Cluster, ((string)summary["cluster"]!).TrimStart('0'));
 
         var full = await RunAsync(3, "restore", file);
-        Assert.Contains("The cluster holds keys; nothing was written.", full.Errors, StringComparison.Ordinal);
+        Assert.Contains("The cluster already contains keys, so nothing was written.", full.Errors, StringComparison.Ordinal);
         for (var i = 0; i < 50; i++)
             Assert.True((await node.Client.DeleteAsync($"key {i}")).IsDone);
         Assert.Contains("50 keys", (await RunAsync(0, "restore", file)).Output, StringComparison.Ordinal);
@@ -41,12 +41,12 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         );
         Assert.True((await node.Client.DeleteAsync("key 7")).IsDone);
         var imported = await RunAsync(0, lines.Output, ["import", "-"]);
-        Assert.Contains("50 lines imported", imported.Output, StringComparison.Ordinal);
+        Assert.Contains("Imported 50 lines", imported.Output, StringComparison.Ordinal);
         Assert.Equal("välue 7", (await node.Client.GetAsync("key 7")).Result!.Text);
         var named = Path.Combine(_folder, "lines");
         await RunAsync(0, "export", named);
         Assert.All([file, named], f => Assert.Equal(FileModes.OwnFile, FileModes.Of(f)));
-        Assert.Contains("is there already", (await RunAsync(2, "export", named)).Errors, StringComparison.Ordinal);
+        Assert.Contains("already exists", (await RunAsync(2, "export", named)).Errors, StringComparison.Ordinal);
         await RunAsync(0, "import", named, "--json", "--ignore-versions");
     }
 
@@ -57,36 +57,36 @@ public sealed class BackupCommandTests(InProcessNode node) : IClassFixture<InPro
         Assert.True((await client.PutAsync("stays", "as it is")).IsDone);
         var file = Path.Combine(_folder, "b");
         await RunAsync(0, "backup", file);
-        Assert.Contains("is there already", (await RunAsync(2, "backup", file)).Errors, StringComparison.Ordinal);
-        Assert.Contains("can't be written", (await RunAsync(2, "backup", _folder + "/none/b")).Errors, StringComparison.Ordinal);
+        Assert.Contains("already exists", (await RunAsync(2, "backup", file)).Errors, StringComparison.Ordinal);
+        Assert.Contains("cannot be written", (await RunAsync(2, "backup", _folder + "/none/b")).Errors, StringComparison.Ordinal);
         Assert.True((await client.PutAsync("stays", "newer")).IsDone);
 
         var bytes = await File.ReadAllBytesAsync(file);
         await File.WriteAllBytesAsync(file, bytes[..^1]);
         Assert.Contains(
-            "is damaged, nothing of it is used. It ends after",
+            "is corrupt and cannot be used. The file is truncated: it ends after",
             (await RunAsync(2, "restore", file, "--force")).Errors,
             StringComparison.Ordinal
         );
         await File.WriteAllTextAsync(file, "something else");
         Assert.Contains(
-            "is no backup of Firecloud",
+            "is not a Firecloud backup",
             (await RunAsync(2, "restore", file, "--force")).Errors,
             StringComparison.Ordinal
         );
         Assert.Contains(
-            "can't be read",
+            "cannot be read",
             (await RunAsync(2, "restore", _folder + "/none", "--force")).Errors,
             StringComparison.Ordinal
         );
 
         await File.WriteAllTextAsync(file, "{\"key\":\"stays\",\"value\":\"not this\"}\nnonsense\n");
-        Assert.Contains("Line 2: It is not JSON", (await RunAsync(2, "import", file)).Errors, StringComparison.Ordinal);
+        Assert.Contains("Line 2: The line is not valid JSON", (await RunAsync(2, "import", file)).Errors, StringComparison.Ordinal);
         Assert.Equal("newer", (await client.GetAsync("stays")).Result!.Text);
-        // What comes through a pipe can't be looked at twice.
+        // Standard input cannot be read twice, so the import cannot validate all lines before it starts writing.
         var piped = await RunAsync(4, "{\"key\":\"piped\",\"value\":\"v\"}\nnonsense\n", ["import", "-"]);
-        Assert.Contains("Line 2: It is not JSON", piped.Errors, StringComparison.Ordinal);
-        Assert.Contains("The lines before it were written.", piped.Errors, StringComparison.Ordinal);
+        Assert.Contains("Line 2: The line is not valid JSON", piped.Errors, StringComparison.Ordinal);
+        Assert.Contains("All preceding lines were imported.", piped.Errors, StringComparison.Ordinal);
         Assert.Equal("v", (await client.GetAsync("piped")).Result!.Text);
         foreach (var key in new[] { "stays", "piped" })
             Assert.True((await client.DeleteAsync(key)).IsDone);

@@ -183,7 +183,7 @@ public sealed class ChangeOutcomeTests
         }
     }
 
-    /// <summary>Simulates an I/O error during one step.</summary>
+    /// <summary>A progress reporter that simulates an I/O error during the named backup or restore step.</summary>
     private sealed class FailingStep(string step) : IProgress<BackupProgress>
     {
         public void Report(BackupProgress value)
@@ -198,7 +198,7 @@ public sealed class ChangeOutcomeTests
         public UnresponsiveNode() => Context.ActorOf(Props.Create(() => new UnresponsiveMaster()), "master");
     }
 
-    /// <summary>Responds to configuration requests and ignores admin commands.</summary>
+    /// <summary>A fake master actor that responds to configuration requests and ignores admin commands.</summary>
     private sealed class UnresponsiveMaster : ReceiveActor
     {
         public UnresponsiveMaster()

@@ -4,7 +4,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>A single-node cluster, and bash scripts that run the command line against it.</summary>
+/// <summary>A fixture that starts a single-node cluster and runs bash scripts that invoke the CLI against the cluster.</summary>
 public sealed class CliFixture : IAsyncLifetime
 {
     private ProcessCluster? _cluster;

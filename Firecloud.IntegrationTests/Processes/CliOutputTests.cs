@@ -31,7 +31,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
         var lines = result.Output.Split('\n');
         var set = JsonNode.Parse(lines[0])!;
         Assert.Equal(("set", "anNvbv8=", "a\nb"), ((string)set["event"]!, (string)set["keyBase64"]!, (string)set["value"]!));
-        Assert.Equal("""{"event":"current"}""", lines[1]);
+        Assert.Equal("""{"event":"caughtup"}""", lines[1]);
     }
 
     [Fact]
@@ -42,7 +42,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
             "$FC scan scan --values; $FC cas $'scan\\nkey' x --absent; $FC scan scan --values --json"
         );
         var lines = result.Output.Split('\n');
-        Assert.Equal([@"scan\nkey" + '\t' + @"\xff\n", @"not swapped; there is \xff\n"], lines[..2]);
+        Assert.Equal([@"scan\nkey" + '\t' + @"\xff\n", @"not swapped; current value: \xff\n"], lines[..2]);
         Assert.StartsWith("""{"key":"scan\nkey","valueBase64":"/wo=","version":""", lines[2], StringComparison.Ordinal);
     }
 
@@ -56,7 +56,7 @@ public sealed class CliOutputTests(CliFixture cli) : IClassFixture<CliFixture>
     [Fact]
     public async Task StatusWatch_prints_one_JSON_array_per_line()
     {
-        // On a busy machine, the first status query can time out.
+        // Skip the lines that report the node as unresponsive, because the first status query can time out on a busy machine.
         var result = await cli.RunAsync("$FC status --watch --json | grep -v -m 1 silent");
         Assert.Equal("voting", (string)JsonNode.Parse(result.Output)![0]!["state"]!);
     }

@@ -3,7 +3,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>What is answered done has happened once, whoever dies.</summary>
+/// <summary>Checks that every increment that is reported as done was applied exactly once, even when nodes are killed.</summary>
 [Collection(nameof(SharedDiskCluster))]
 public sealed class CountingTests(SharedDiskCluster shared)
 {

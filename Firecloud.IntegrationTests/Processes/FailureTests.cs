@@ -2,7 +2,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Processes that are killed, leave, and come back.</summary>
+/// <summary>Checks that the cluster keeps serving when node processes are killed and restarted.</summary>
 [Collection(nameof(SharedCluster))]
 public sealed class FailureTests(SharedCluster shared)
 {
@@ -34,9 +34,9 @@ public sealed class FailureTests(SharedCluster shared)
         cluster.Start(2);
         foreach (var node in cluster.Up.ToArray())
             await cluster.UntilAsync(node, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-        Assert.Contains("Recovered ", cluster.Node(2).Log, StringComparison.Ordinal);
+        Assert.Contains("Recovery is complete: ", cluster.Node(2).Log, StringComparison.Ordinal);
 
-        // Its vote counts: without the master it and two others are the quorum.
+        // Verify that the vote of the recovered node counts. Without the master, a quorum needs all three remaining nodes.
         await cluster.Node(0).KillAsync();
         await cluster.UntilSilentAsync(0);
         await ServesEverywhereAsync(cluster);

@@ -30,19 +30,19 @@ public sealed class FailureTimingTests
         }
         var watch = Stopwatch.StartNew();
         var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("before"));
-        Assert.True(watch.ElapsedMilliseconds < 1000, $"{watch.ElapsedMilliseconds} ms");
+        Assert.True(watch.ElapsedMilliseconds < 1000, $"The refusal took {watch.ElapsedMilliseconds} ms.");
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
 
         var put = await cluster.RunAsync("put", "before", "lost", "--node", cluster.Addresses[3]);
         Assert.Equal(3, put.ExitCode);
         Assert.Matches(
-            "^refused: 2 of 3 votes needed can be reached from 127.0.0.1:[0-9]+. Nothing was written; it is safe to try again.\n$",
+            "^refused: No quorum: 127.0.0.1:[0-9]+ can reach only 2 of the 3 required votes. Nothing was written, so it is safe to retry.\n$",
             put.Errors
         );
         var status = await cluster.RunAsync("status");
         Assert.Equal(1, status.ExitCode);
-        Assert.Matches($"{cluster.Addresses[0]} +silent", status.Output);
-        Assert.Matches($"{cluster.Addresses[3]} +voting, refuses +2, 3 needed +", status.Output);
+        Assert.Matches($"{cluster.Addresses[0]} +not responding", status.Output);
+        Assert.Matches($@"{cluster.Addresses[3]} +voting, not serving +2 \(quorum: 3\) +", status.Output);
 
         await AssertRestartedNodeDoesNotVoteAsync(cluster);
     }
@@ -69,13 +69,13 @@ public sealed class FailureTimingTests
         foreach (var node in new[] { 2, 3 })
             await cluster.UntilAsync(node, s => s.Members[1] is { Reachable: true, Voting: false });
         var status = await cluster.StatusAsync(1);
-        Assert.Contains("has lost its memory", status.Why, StringComparison.Ordinal);
-        Assert.Contains("does not vote yet", status.Why, StringComparison.Ordinal);
+        Assert.Contains("has lost its state", status.Why, StringComparison.Ordinal);
+        Assert.Contains("does not vote until it has recovered", status.Why, StringComparison.Ordinal);
         Assert.Equal((false, 0L), (status.Serving, status.Counters["keys"]));
         var refused = Assert.IsType<Refused<Entry?>>(await cluster.Client.GetAsync("key"));
         Assert.Equal((2, 3), (refused.VotesReachable, refused.VotesNeeded));
         var run = await cluster.RunAsync("status", "--node", cluster.Addresses[1]);
         Assert.Equal(1, run.ExitCode);
-        Assert.Contains("recovering, refuses", run.Output, StringComparison.Ordinal);
+        Assert.Contains("recovering, not serving", run.Output, StringComparison.Ordinal);
     }
 }

@@ -11,14 +11,15 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Nobody loses a lease or a lock because others work.</summary>
+/// <summary>Checks that load from other clients does not cause a holder to lose its lease or lock in a healthy cluster.</summary>
 [Collection(nameof(SharedDiskCluster))]
 public sealed class HealthyLeaseTests(SharedDiskCluster shared)
 {
     private const int Holders = 8;
     private const int Callers = 16;
 
-    // Some hundred a second, as applications work; not as many as there can be.
+    // The delay between the calls of one caller. It limits the load to a realistic rate of several hundred operations per second
+    // instead of saturating the cluster.
     private static readonly TimeSpan Pause = TimeSpan.FromMilliseconds(10);
 
     [Fact]

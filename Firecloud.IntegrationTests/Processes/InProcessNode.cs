@@ -3,7 +3,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>A single-node cluster in the test process, for tests whose subject is the command line.</summary>
+/// <summary>A single-node cluster that runs in the test process, for tests of the CLI.</summary>
 public sealed class InProcessNode : IAsyncLifetime
 {
     private InProcessCluster _cluster = null!;

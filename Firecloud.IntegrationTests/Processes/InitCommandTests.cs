@@ -6,7 +6,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>firecloud init, and what a shell asks.</summary>
+/// <summary>Tests the <c>firecloud init</c> command and shell completion.</summary>
 public sealed class InitCommandTests : IDisposable
 {
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
@@ -37,10 +37,10 @@ public sealed class InitCommandTests : IDisposable
 
     [Theory]
     [InlineData("is not empty", "{0}", "a")]
-    [InlineData("was given twice", "{0}/new", "a", "a:8808")]
-    [InlineData("does not stand for 32 random bytes", "{0}/new", "a", "--secret-file", "{0}/weak")]
-    [InlineData("has no port from 1 to 65535", "{0}/new", "a:b")]
-    [InlineData("'../b' is no name of a machine", "{0}/new", "../b")]
+    [InlineData("is specified more than once", "{0}/new", "a", "a:8808")]
+    [InlineData("does not encode 32 random bytes", "{0}/new", "a", "--secret-file", "{0}/weak")]
+    [InlineData("has an invalid port. Specify a port from 1 to 65535", "{0}/new", "a:b")]
+    [InlineData("'../b' is not a valid host name or IP address", "{0}/new", "../b")]
     public async Task What_would_not_work_is_refused_and_nothing_written(string error, params string[] arguments)
     {
         var weak = Path.Combine(_folder, "weak");

@@ -44,8 +44,9 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
         for (var node = 0; node < 4; node++)
         {
             await cluster.UntilAsync(node, s => s.Members.All(m => m.DifferingShards == 0) && s.Counters["divergent"] == 0);
-            // From the disk, every time: nobody has recovered, and no folder was set aside.
-            Assert.DoesNotContain("lost its memory", cluster.Node(node).Log, StringComparison.Ordinal);
+            // Every restart must have loaded the store from disk, so no node may have lost its state or moved its data directory
+            // aside.
+            Assert.DoesNotContain("lost its state", cluster.Node(node).Log, StringComparison.Ordinal);
             Assert.Empty(
                 Directory.GetDirectories(
                     Path.GetDirectoryName(cluster.FolderOf(node))!,
@@ -55,21 +56,21 @@ public sealed class KillAllTests(SharedDiskCluster shared, ITestOutputHelper out
         }
     }
 
-    // What a loss of power leaves at the end of a log: the begin of a batch that nobody was answered for.
+    // Simulates a power failure by appending a partial, unacknowledged record to the write-ahead log of each node.
     private static void Tear(ProcessCluster cluster, Random random)
     {
         for (var node = 0; node < 4; node++)
         {
             var log = Directory.GetFiles(cluster.FolderOf(node), "*.log").Max(StringComparer.Ordinal)!;
             using var file = File.Open(log, FileMode.Open, FileAccess.ReadWrite);
-            // A record of RocksDB's log: sum (4), length (2), type (1), content.
+            // A RocksDB log record consists of a checksum (4 bytes), a length (2 bytes), a type (1 byte) and the payload.
             var header = new byte[7];
             if (file.ReadAtLeast(header, header.Length, throwOnEndOfStream: false) < header.Length)
                 continue;
             var record = new byte[header.Length + header[4] + (header[5] << 8)];
             file.Seek(0, SeekOrigin.Begin);
             file.ReadExactly(record);
-            // The log is written in blocks, and no record goes over the end of one.
+            // RocksDB writes its log in blocks, and a record never crosses a block boundary.
             if (file.Length % LogBlock + record.Length > LogBlock)
                 continue;
             file.Seek(0, SeekOrigin.End);

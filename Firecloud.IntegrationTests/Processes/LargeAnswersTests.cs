@@ -5,7 +5,9 @@ using Xunit.Abstractions;
 namespace Firecloud.IntegrationTests.Processes;
 
 /// <summary>Sends concurrent requests whose total data exceeds a node's heap.</summary>
-/// <remarks>The data must exceed the smallest heap that a node accepts, so these tests have no short form.</remarks>
+/// <remarks>
+/// The data must exceed the minimum heap size of a node, so these tests cannot be made small enough for the default test run.
+/// </remarks>
 [Trait("Category", "Soak")]
 public sealed class LargeAnswersTests(ITestOutputHelper output)
 {
@@ -44,8 +46,8 @@ public sealed class LargeAnswersTests(ITestOutputHelper output)
 
     private void Say(ProcessCluster cluster, string what, Stopwatch clock, int done, int count) =>
         output.WriteLine(
-            $"{done} of {count} MiB {what} in {clock.Elapsed.TotalSeconds:0.0} s; up: {string.Join(' ', cluster.Up)}; "
-                + $"peaks: {string.Join(' ', cluster.Up.Select(i => $"{Peak(cluster.Node(i).Id)}"))}"
+            $"{done} of {count} MiB {what} in {clock.Elapsed.TotalSeconds:0.0} s; running nodes: {string.Join(' ', cluster.Up)}; "
+                + $"peak memory: {string.Join(' ', cluster.Up.Select(i => $"{Peak(cluster.Node(i).Id)}"))}"
         );
 
     private static string Peak(int process) =>

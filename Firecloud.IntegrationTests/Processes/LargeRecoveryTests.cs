@@ -5,13 +5,15 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>A node takes over more than its memory holds (protocol.md section 7).</summary>
+/// <summary>
+/// Checks that a node can recover more data than fits in its heap. See the recovery section of docs/protocol.md.
+/// </summary>
 public sealed class LargeRecoveryTests(ITestOutputHelper output)
 {
     private const int ValueLength = 64 << 10;
     private const long LeastHeap = 160 << 20;
 
-    // The data must exceed the smallest heap that a node accepts, so this test has no short form.
+    // The data must exceed the minimum heap size of a node, so this test cannot be made small enough for the default test run.
     private static readonly int MiB = int.Parse(
         Environment.GetEnvironmentVariable("FIRECLOUD_RECOVERY_MIB") ?? "200",
         CultureInfo.InvariantCulture
@@ -47,7 +49,7 @@ public sealed class LargeRecoveryTests(ITestOutputHelper output)
         await cluster.UntilAsync(Node, s => s.State == "voting" && s.Counters["keys"] == count, TimeSpan.FromSeconds(30 + MiB));
         output.WriteLine($"recovered in {clock.Elapsed.TotalSeconds:0.0} s");
 
-        // With the master down, each quorum needs it.
+        // With the master down, every quorum must include the recovered node.
         await cluster.Node(0).KillAsync();
         for (var i = 0; i < count; i += 97)
         {

@@ -17,7 +17,7 @@ public sealed class LockCommandTests
         while (!lost.IsCompleted && (await cluster.GetAsync(0, "job")).Value is null)
             await Task.Delay(20);
         var late = await RunAsync(cluster, "lock", "job", "--wait", "0", "--", "true");
-        Assert.Equal((1, "held: Somebody else has the lock.\n"), (late.ExitCode, late.Errors));
+        Assert.Equal((1, "held: The lock is held by another client.\n"), (late.ExitCode, late.Errors));
 
         var clock = Stopwatch.StartNew();
         await cluster.CrashAsync(0);

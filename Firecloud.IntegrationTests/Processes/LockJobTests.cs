@@ -2,7 +2,10 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>The lock command starts a program as a shell would, and holds the lock until its processes have ended.</summary>
+/// <summary>
+/// Checks that the lock command starts a program as a shell would, and holds the lock until all processes of the program have
+/// exited.
+/// </summary>
 public sealed class LockJobTests(CliFixture cli) : IClassFixture<CliFixture>
 {
     [Theory]

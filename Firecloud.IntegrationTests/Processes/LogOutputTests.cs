@@ -4,14 +4,14 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>A node whose log can't be written serves all the same, and ends in order.</summary>
+/// <summary>Checks that a node keeps serving and shuts down cleanly even if its log output cannot be written.</summary>
 public sealed class LogOutputTests
 {
     [Theory]
     [InlineData("exec \"$@\" > /dev/full 2>&1", "TERM")]
-    // A pipe that is full, whose reader stands still.
+    // The log output is a full pipe that is never read.
     [InlineData("mkfifo $PIPE && exec 3<> $PIPE && rm $PIPE && head -c 65536 /dev/zero >&3 && exec \"$@\" >&3", "TERM")]
-    // Whoever runs the tests under nohup hands down that the signal is to be ignored.
+    // Reset SIGHUP to its default action, because a test run under nohup would pass on the ignored signal to the node.
     [InlineData("exec env --default-signal=HUP \"$@\"", "HUP")]
     public async Task It_answers_and_ends_with_code_0(string shell, string signal)
     {
@@ -48,13 +48,14 @@ public sealed class LogOutputTests
     [Fact]
     public async Task Told_to_end_while_it_starts_it_ends_with_code_0_or_by_the_signal()
     {
-        // Whatever it is at: the runtime's start, in which the signal ends it, or Akka's.
+        // The delays cover several startup phases. The signal terminates the process during .NET runtime startup, and causes a
+        // clean shutdown during Akka startup.
         foreach (var afterMs in new[] { 300, 600, 900 })
         {
             await using var node = ServerProcess.StartHost(["0", .. FreePorts.Udp(4).Select(p => $"127.0.0.1:{p}"), "--memory"]);
             await Task.Delay(afterMs);
             var (code, _) = await node.EndAsync("TERM");
-            Assert.True(code is 0 or 128 + 15, $"after {afterMs} ms: {code}\n{node.Log}");
+            Assert.True(code is 0 or 128 + 15, $"SIGTERM after {afterMs} ms caused exit code {code}.\n{node.Log}");
         }
     }
 }

@@ -2,7 +2,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Firecloud.Host INDEX host:port host:port host:port host:port.</summary>
+/// <summary>Tests the legacy command-line syntax <c>Firecloud.Host INDEX host:port host:port host:port host:port</c>.</summary>
 public sealed class OriginalFormTests
 {
     [Fact]

@@ -3,7 +3,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Waits for conditions that raise no event.</summary>
+/// <summary>Helpers that wait for a condition by polling it.</summary>
 internal static class Poll
 {
     private static readonly TimeSpan Timeout = TimeSpan.FromSeconds(60);

@@ -3,7 +3,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>What a node writes its own user alone can read, whatever the umask it was started with.</summary>
+/// <summary>
+/// Checks that only the node's user can access the files that the node creates, regardless of the inherited umask.
+/// </summary>
 public sealed class PrivateFilesTests
 {
     private const UnixFileMode Others = (UnixFileMode)0b000_111_111;

@@ -3,7 +3,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Processes that are killed with SIGKILL and started again, one after the other, while clients go on.</summary>
+/// <summary>Kills node processes with SIGKILL and restarts them one at a time while clients keep sending requests.</summary>
 [Collection(nameof(SharedCluster))]
 public sealed class RestartRoundsTests(SharedCluster shared, ITestOutputHelper output)
 {
@@ -34,7 +34,8 @@ public sealed class RestartRoundsTests(SharedCluster shared, ITestOutputHelper o
         });
         output.WriteLine($"{result}");
         Assert.Equal(0, result.Refused);
-        // What was under way at a killed node and whose key was written several times since has no trace left (rule 5).
+        // A few unknown outcomes are allowed. If a write was in flight at a killed node and its key was written several times
+        // since, its deduplication entry is gone. See the deduplication watermark rule in docs/protocol.md.
         Assert.True(result.Unknown <= 4, $"{result}");
         foreach (var each in cluster.Up.ToArray())
         {

@@ -4,10 +4,12 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>The scripts, with ports, state folder and build of their own.</summary>
+/// <summary>
+/// Tests the scripts in scripts/ with free ports, a temporary state directory and the host assembly of the test build.
+/// </summary>
 public sealed class ScriptTests : IAsyncLifetime
 {
-    // Stands for iptables: keeps its rules in a file, and knows -C, -A and -D as the real one does.
+    // A fake iptables that stores its rules in a file and supports the options -C, -A and -D.
     private const string Iptables = """
         #!/usr/bin/env bash
         rule="${*:2}"
@@ -35,25 +37,26 @@ public sealed class ScriptTests : IAsyncLifetime
     public async Task Launch_put_get_kill()
     {
         var launch = await RunAsync("launch.sh");
-        AssertSays(0, "4 servers answer", launch);
+        AssertSays(0, "4 servers are running", launch);
         Assert.Contains("scripts/firecloud put greeting hello", launch.Output, StringComparison.Ordinal);
-        AssertSays(0, $"Server 3 ({_servers[3]}) runs already.", await RunAsync("launch.sh"));
+        AssertSays(0, $"Server 3 ({_servers[3]}) is already running.", await RunAsync("launch.sh"));
         AssertSays(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
         AssertSays(0, "hello", await RunAsync("firecloud", "get", "greeting", "--node", _servers[3]));
         AssertSays(1, "(absent)", await RunAsync("firecloud", "get", "nothing"));
         await using (var redis = await RespTestClient.ConnectAsync(_respPorts[2]))
             Assert.Equal("\"hello\"", await redis.AskAsync("GET", "greeting"));
 
-        AssertSays(0, $"Server 2 ({_servers[2]}) has ended.", await RunAsync("kill.sh", "-9", "2"));
-        AssertSays(0, $"Server 2 ({_servers[2]}) does not run.", await RunAsync("kill.sh", _servers[2]));
+        AssertSays(0, $"Server 2 ({_servers[2]}) has stopped.", await RunAsync("kill.sh", "-9", "2"));
+        AssertSays(0, $"Server 2 ({_servers[2]}) is not running.", await RunAsync("kill.sh", _servers[2]));
         var log = await File.ReadAllTextAsync(Path.Combine(_state, "node-2.log"));
         AssertSays(0, $"n2 {_servers[2]}, 1 vote", await RunAsync("launch.sh", "2"));
-        Assert.Equal(log, await File.ReadAllTextAsync(Path.Combine(_state, "node-2.log.1"))); // of the run that was killed
+        // The log of the killed process was rotated.
+        Assert.Equal(log, await File.ReadAllTextAsync(Path.Combine(_state, "node-2.log.1")));
         AssertSays(0, "hello", await RunAsync("firecloud", "get", "greeting"));
 
         var kill = await RunAsync("kill.sh");
         for (var i = 0; i < 4; i++)
-            AssertSays(0, $"Server {i} ({_servers[i]}) has ended.", kill);
+            AssertSays(0, $"Server {i} ({_servers[i]}) has stopped.", kill);
         Assert.Empty(Directory.GetFiles(_state, "*.pid"));
     }
 
@@ -61,7 +64,7 @@ public sealed class ScriptTests : IAsyncLifetime
     public async Task One_server_is_a_cluster()
     {
         _servers = [_servers[0]];
-        AssertSays(0, "The server answers", await RunAsync("launch.sh"));
+        AssertSays(0, "The server is running", await RunAsync("launch.sh"));
         AssertSays(0, "done", await RunAsync("firecloud", "put", "greeting", "hello"));
         AssertSays(0, "hello", await RunAsync("firecloud", "get", "greeting"));
     }
@@ -69,16 +72,16 @@ public sealed class ScriptTests : IAsyncLifetime
     [Fact]
     public async Task What_can_t_work_is_said()
     {
-        AssertSays(1, "There is no server 7. Say 0 to 3, or one of", await RunAsync("launch.sh", "7"));
+        AssertSays(1, "There is no server 7. Specify an index from 0 to 3, or one of", await RunAsync("launch.sh", "7"));
         AssertSays(1, "There is no server x", await RunAsync("kill.sh", "x"));
         using var taken = new System.Net.Sockets.UdpClient(System.Net.IPEndPoint.Parse(_servers[1]));
-        AssertSays(1, $"UDP {_servers[1]} is in use", await RunAsync("launch.sh"));
+        AssertSays(1, $"UDP address {_servers[1]} is already in use", await RunAsync("launch.sh"));
         Assert.Empty(Directory.GetFiles(_state, "*.pid"));
 
-        // Another process has got the id of a node that is gone.
+        // Simulate a stale PID file whose process ID now belongs to an unrelated process.
         var own = Environment.ProcessId.ToString(CultureInfo.InvariantCulture);
         await File.WriteAllTextAsync(Path.Combine(_state, "node-0.pid"), own);
-        AssertSays(0, $"Server 0 ({_servers[0]}) does not run.", await RunAsync("kill.sh", "-9", "0"));
+        AssertSays(0, $"Server 0 ({_servers[0]}) is not running.", await RunAsync("kill.sh", "-9", "0"));
     }
 
     [Fact]
@@ -94,7 +97,7 @@ public sealed class ScriptTests : IAsyncLifetime
         }
         AssertSays(
             0,
-            $"{_servers[0]} and {_servers[3]} are cut off from each other",
+            $"{_servers[0]} and {_servers[3]} can no longer reach each other directly",
             await RunAsync("partition.sh", "-A", "0", _servers[3])
         );
         var (left, right) = (_servers[0].Split(':')[1], _servers[3].Split(':')[1]);
@@ -105,12 +108,12 @@ public sealed class ScriptTests : IAsyncLifetime
             ],
             await File.ReadAllLinesAsync(rules)
         );
-        AssertSays(0, "is cut already", await RunAsync("partition.sh", "-A", "3", "0"));
+        AssertSays(0, "is already blocked", await RunAsync("partition.sh", "-A", "3", "0"));
         AssertSays(0, "reach each other again", await RunAsync("partition.sh", "-D", "0", "3"));
         Assert.Empty(await File.ReadAllLinesAsync(rules));
-        AssertSays(1, $"{_servers[0]} → {_servers[3]} is not cut", await RunAsync("partition.sh", "-D", "0", "3"));
+        AssertSays(1, $"{_servers[0]} → {_servers[3]} is not blocked", await RunAsync("partition.sh", "-D", "0", "3"));
         AssertSays(1, "SERVER1 and SERVER2 are the same", await RunAsync("partition.sh", "-A", "1", "1"));
-        AssertSays(1, "Say partition.sh -A", await RunAsync("partition.sh", "0", "1"));
+        AssertSays(1, "usage: scripts/partition.sh {-A|-D}", await RunAsync("partition.sh", "0", "1"));
     }
 
     private static void AssertSays(int exitCode, string text, Finished finished)

@@ -3,7 +3,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Secrets from files and from the environment, with processes as operators run them.</summary>
+/// <summary>
+/// Tests node and client processes that load their secret from a file that is named by an option or an environment variable.
+/// </summary>
 public sealed class SecretTests : IAsyncLifetime
 {
     private const string Members = TestSecrets.Members;
@@ -54,14 +56,14 @@ public sealed class SecretTests : IAsyncLifetime
         await TestSecrets.WriteAsync(ClientsFile, printed.Output);
         Assert.Null(Secrets.Weakness((await Command.RunAsync(Command.Host("new-secret"))).Output.TrimEnd('\n')));
 
-        // The first put waits until the two have founded their cluster, which they can't without a common secret.
+        // Retry the first put until the two nodes have bootstrapped the cluster, which requires that they share a secret.
         var put = await PutUntilDoneAsync();
         Assert.True(put is { ExitCode: 0, Output: "done\n" }, $"{put}\n{Logs}");
         var get = await Command.RunAsync(WithSecret(ClientsFile, "get", "k", "--node", _addresses[1]));
         Assert.True(get is { ExitCode: 0, Output: "v\n" }, $"{get}\n{Logs}");
 
         var orders = await Command.RunAsync(Command.Host("bootstrap", "--node", _addresses[0], "--secret-file", ClientsFile));
-        Assert.Contains("Orders need the members' secret", $"{orders}", StringComparison.Ordinal);
+        Assert.Contains("Admin commands require the members' secret", $"{orders}", StringComparison.Ordinal);
         // The outcome is refused (exit code 3), because the client's read-only probe fails and the command is never sent.
         Assert.Equal(3, orders.ExitCode);
         await TestSecrets.WriteAsync(Path.Combine(_folder, "other"), TestSecrets.Other);
@@ -94,11 +96,11 @@ public sealed class SecretTests : IAsyncLifetime
         {
             var bad = await Command.RunAsync(info);
             Assert.True(
-                bad.ExitCode == 2 && bad.Errors.Contains($"the file {nowhere} can't be read", StringComparison.Ordinal),
+                bad.ExitCode == 2 && bad.Errors.Contains($"cannot read the file {nowhere}", StringComparison.Ordinal),
                 $"{bad}"
             );
         }
-        // A file that others can read: ours to mend, so nothing starts before it is.
+        // Commands must refuse to start while other users can read the secret file.
         var open = Path.Combine(_folder, "open");
         await File.WriteAllTextAsync(open, Members);
         FileModes.Set(open, FileModes.OwnFile | UnixFileMode.GroupRead | UnixFileMode.OtherRead);

@@ -5,7 +5,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>A node as a service of systemd.</summary>
+/// <summary>Tests running a node as a systemd service.</summary>
 public sealed class ServiceTests : IDisposable
 {
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-service-").FullName;
@@ -39,7 +39,7 @@ public sealed class ServiceTests : IDisposable
         Assert.True(found is { ExitCode: 0, Errors: "" }, $"{found}");
     }
 
-    /// <summary>Needs systemd-analyze, which comes with systemd.</summary>
+    /// <summary>Marks a test that needs systemd-analyze, which is part of the systemd package.</summary>
     [AttributeUsage(AttributeTargets.Method)]
     private sealed class SystemdFactAttribute : FactAttribute
     {

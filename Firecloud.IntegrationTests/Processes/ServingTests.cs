@@ -5,11 +5,11 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>A whole cluster of processes: every interface, every node.</summary>
+/// <summary>Tests the CLI, the client library and the UDP text protocol against a healthy cluster of four processes.</summary>
 [Collection(nameof(SharedCluster))]
 public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
 {
-    // A client in another language, with nothing of ours: texts in, texts out.
+    // A Python client that uses the UDP text protocol directly, without any Firecloud library.
     private const string PythonClient = """
         import socket, sys
 
@@ -26,10 +26,10 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
             except socket.timeout:
                 return None
 
-        def expect(node, text, answer):
+        def expect(node, text, expected):
             send(node, text.encode())
             got = receive(5)
-            assert got == answer, f"node {node}, {text}: {got} instead of {answer}"
+            assert got == expected, f"node {node}, {text}: got {got}, expected {expected}"
 
         expect(0, "GET [py absent] [1]", "OK [1] []")
         expect(0, "PUT [py] [one] [2]", "OK [2] []")
@@ -37,7 +37,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
             expect(node, f"GET [py] [1{node}]", f"OK [1{node}] [one]")
         expect(1, "PUT [py] [two] [3]", "OK [3] [one]")
 
-        # The same text with the same id at other nodes: the same answer, and not applied a second time.
+        # A retry with the same request ID at any node returns the same response and is not applied again.
         for node in (2, 3, 0, 1):
             expect(node, "PUT [py] [two] [3]", "OK [3] [one]")
         expect(2, "PUT [py] [three] [4]", "OK [4] [two]")
@@ -46,11 +46,11 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
             receive(5)
         expect(3, "GET [py] [5]", "OK [5] [three]")
 
-        # To all nodes at once. Were it applied twice, the second answer would say what the first one wrote.
+        # Send one request to all nodes concurrently. If it were applied twice, a response would contain the value x.
         for node in range(4):
             send(node, b"PUT [py at once] [x] [6]")
-        answers = [receive(5) for _ in range(4)]
-        assert "OK [6] []" in answers and "OK [6] [x]" not in answers, answers
+        responses = [receive(5) for _ in range(4)]
+        assert "OK [6] []" in responses and "OK [6] [x]" not in responses, responses
 
         for garbage in (b"PUT [py] [no end", b"GET [py] [x]", b"GET [] [7]", b"GET [py]", b"PUT [py] [v] [-1]", b"HELLO", b"\xff" * 100,
                         b"GET [" + b"k" * 129 + b"] [8]", b"PUT [py] [" + b"v" * 2049 + b"] [9]"):
@@ -92,7 +92,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
         Assert.Equal((1, "(absent)\n"), (absent.ExitCode, absent.Output));
         Assert.Equal((0, "(absent)\n"), (put.ExitCode, put.Output));
         Assert.Equal((0, "swapped\n"), (cas.ExitCode, cas.Output));
-        Assert.Equal((1, "not swapped; there is 7\n"), (no.ExitCode, no.Output));
+        Assert.Equal((1, "not swapped; current value: 7\n"), (no.ExitCode, no.Output));
         Assert.Equal((0, """{"status":"done","number":10}""" + "\n"), (increment.ExitCode, increment.Output));
         Assert.Equal((0, "10\n"), (delete.ExitCode, delete.Output));
     }
@@ -103,7 +103,7 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
         var status = await _cluster.RunAsync("status");
         Assert.True(status.ExitCode == 0, $"{status}");
         foreach (var node in _cluster.Addresses)
-            Assert.Matches($"{node} +voting, serves +5, 3 needed", status.Output);
+            Assert.Matches($@"{node} +voting, serving +5 \(quorum: 3\)", status.Output);
     }
 
     [Fact]
@@ -136,15 +136,15 @@ public sealed class ServingTests(SharedCluster shared) : IAsyncLifetime
     {
         var longKey = await _cluster.RunAsync("put", new string('k', 1025), "v");
         Assert.Equal(
-            (3, "refused: The key has 1025 bytes; at most 1024 are allowed (firecloud.limits.key).\n"),
+            (3, "refused: The key has 1025 bytes, but the limit is 1024 (firecloud.limits.key).\n"),
             (longKey.ExitCode, longKey.Errors)
         );
         var emptyKey = await _cluster.RunAsync("put", "", "v");
-        Assert.Equal((3, "refused: The key is empty; a key has at least one byte.\n"), (emptyKey.ExitCode, emptyKey.Errors));
+        Assert.Equal((3, "refused: The key is empty. A key must have at least one byte.\n"), (emptyKey.ExitCode, emptyKey.Errors));
         var longValue = Assert.IsType<Refused<Firecloud.Protocol.EntryVersion>>(
             await _cluster.Client.PutAsync("k", new byte[(1 << 20) + 1])
         );
-        Assert.Contains("The value has 1048577 bytes; at most 1048576 are allowed", longValue.Message, StringComparison.Ordinal);
+        Assert.Contains("The value has 1048577 bytes, but the limit is 1048576", longValue.Message, StringComparison.Ordinal);
         Assert.True((await _cluster.Client.PutAsync(new string('k', 1024), new byte[1 << 20])).IsDone);
     }
 

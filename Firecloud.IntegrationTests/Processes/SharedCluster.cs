@@ -51,10 +51,10 @@ public sealed class SharedDiskCluster : SharedCluster
     private protected override Task<ProcessCluster> StartAsync() => ProcessCluster.StartAsync(onDisk: true);
 }
 
-/// <summary>The test classes that use one <see cref="SharedCluster"/>.</summary>
+/// <summary>The xUnit collection of the test classes that share one <see cref="SharedCluster"/>.</summary>
 [CollectionDefinition(nameof(SharedCluster))]
 public sealed class SharedClusterTestGroup : ICollectionFixture<SharedCluster>;
 
-/// <summary>The test classes that use one <see cref="SharedDiskCluster"/>.</summary>
+/// <summary>The xUnit collection of the test classes that share one <see cref="SharedDiskCluster"/>.</summary>
 [CollectionDefinition(nameof(SharedDiskCluster))]
 public sealed class SharedDiskClusterTestGroup : ICollectionFixture<SharedDiskCluster>;

@@ -21,7 +21,7 @@ public sealed class StartFailsClosedTests : IDisposable
     [Theory]
     [InlineData("firecloud.resp.users = \"app HASH write\"", null, "firecloud.resp.users = ***: expected a list")]
     [InlineData("", "FIRECLOUD_SECRET_FILE", "FIRECLOUD_SECRET_FILE is empty")]
-    [InlineData("", null, "--secret-file is empty", "--secret-file", "")]
+    [InlineData("", null, "--secret-file must not be empty", "--secret-file", "")]
     public async Task Node_fails_on_bad_settings(string setting, string? emptyVariable, string expected, params string[] options)
     {
         await File.WriteAllTextAsync(

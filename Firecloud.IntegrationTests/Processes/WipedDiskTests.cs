@@ -3,7 +3,9 @@ using Xunit.Abstractions;
 
 namespace Firecloud.IntegrationTests.Processes;
 
-/// <summary>Processes that are killed and lose their disk, one after the other, the master too, while clients go on.</summary>
+/// <summary>
+/// Kills nodes, including the master, and deletes their data directories one at a time while clients keep sending requests.
+/// </summary>
 [Collection(nameof(SharedDiskCluster))]
 public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper output)
 {
@@ -31,7 +33,7 @@ public sealed class WipedDiskTests(SharedDiskCluster shared, ITestOutputHelper o
                 cluster.Start(node);
                 foreach (var each in cluster.Up.ToArray())
                     await cluster.UntilAsync(each, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
-                Assert.Contains("began with an empty folder", cluster.Node(node).Log, StringComparison.Ordinal);
+                Assert.Contains("started with the empty data directory", cluster.Node(node).Log, StringComparison.Ordinal);
             }
         });
         output.WriteLine($"{result}");

@@ -1,24 +1,24 @@
-// ClientFactAttributes.cs - tests that need a client library of another language: where it is missing they are skipped, and say
-// what is.
+// Attributes for tests that need a Redis client library in another language. If the library is missing, the test is skipped with
+// a reason that names the library.
 using Xunit;
 
 namespace Firecloud.IntegrationTests.Resp;
 
-/// <summary>Needs Python's client, from Debian.</summary>
+/// <summary>Marks a test that needs the redis-py client from the Debian package python3-redis.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class PythonRedisFactAttribute : FactAttribute
 {
-    /// <summary>Debian's own Python, which has Debian's packages.</summary>
+    /// <summary>The path of the system Python interpreter, which can import the Python packages that Debian installs.</summary>
     public const string Python = "/usr/bin/python3";
 
     private static readonly string? Missing = Programs.WhyNot(Python, "-I", "-c", "import redis") is { } why
-        ? $"Python's redis client is missing: scripts/test.sh installs it where it can (Debian: python3-redis). {why}"
+        ? $"The Python Redis client is not installed. Install the Debian package python3-redis, or run scripts/test.sh. {why}"
         : null;
 
     public PythonRedisFactAttribute() => Skip = Missing;
 }
 
-/// <summary>Needs node-redis, which npm brings into the folder Clients the first time.</summary>
+/// <summary>Marks a test that needs node-redis. On first use, npm installs the library into the Clients directory.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class NodeRedisTheoryAttribute : TheoryAttribute
 {
@@ -30,19 +30,19 @@ internal sealed class NodeRedisTheoryAttribute : TheoryAttribute
     {
         var folder = Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/Clients");
         if (Programs.WhyNot("node", "--version") is { } noNode)
-            return $"node is missing; install it (Debian: nodejs, npm). {noNode}";
+            return $"Node.js is not installed. Install the Debian packages nodejs and npm. {noNode}";
         if (Directory.Exists(Path.Combine(folder, "node_modules", "redis")))
             return null;
         return Programs.WhyNot("npm", "ci", "--prefix", folder) is { } why
-            ? $"node-redis can't be installed by 'npm ci' in Firecloud.IntegrationTests/Resp/Clients: {why}"
+            ? $"'npm ci' failed to install node-redis in Firecloud.IntegrationTests/Resp/Clients: {why}"
             : null;
     }
 }
 
 internal static class Programs
 {
-    /// <summary>Runs a program.</summary>
-    /// <returns>Null where it ended well; else what it said, in a line.</returns>
+    /// <summary>Runs a program to check that it is installed and works.</summary>
+    /// <returns>Null if the program exited with code 0; otherwise, its error message on a single line.</returns>
     public static string? WhyNot(string program, params string[] arguments)
     {
         try

@@ -1,4 +1,4 @@
-// ClientScenarioTests.cs - Clients/calls.json, played by the client libraries that people have.
+// Runs the steps in Clients/calls.json with redis-py, node-redis and StackExchange.Redis.
 using System.Globalization;
 using System.Text.Json;
 using StackExchange.Redis;
@@ -51,7 +51,7 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
         }
     }
 
-    // At a node, and when another one is gone, at a third.
+    // Runs the client script against node 2, then crashes node 0 and runs the script against node 3.
     private async Task PlayAsync(string program, string script, params string[] more)
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
@@ -64,14 +64,15 @@ public sealed class ClientScenarioTests(ITestOutputHelper output)
             if (node == 3)
                 break;
             await cluster.CrashAsync(0);
-            // What is sent to it in vain may be unknown.
+            // Wait until the crash is detected, because a write that is forwarded to the crashed node could have an unknown
+            // outcome.
             await cluster.UntilSeenAsync(0);
         }
     }
 
     private static string Expected(JsonElement step)
     {
-        foreach (var name in new[] { "answers", "keys", "answer" })
+        foreach (var name in new[] { "responses", "keys", "response" })
         {
             if (step.TryGetProperty(name, out var expected))
                 return Text(expected);

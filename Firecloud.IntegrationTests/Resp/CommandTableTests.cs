@@ -7,7 +7,7 @@ namespace Firecloud.IntegrationTests.Resp;
 
 public sealed class CommandTableTests
 {
-    // CLIENT REPLY OFF and SKIP have no answer of their own.
+    // The scenario sends CLIENT REPLY OFF and CLIENT REPLY SKIP as raw bytes, because these commands have no response.
     private static readonly string[] PlayedAsBytes = ["OFF", "SKIP"];
 
     [Fact]
@@ -16,7 +16,7 @@ public sealed class CommandTableTests
         var document = File.ReadAllText(Path.Combine(Command.Root, "docs/COMMANDS.md"));
         Assert.True(
             document == CommandsMarkdown.Print(),
-            "docs/COMMANDS.md is not current: Firecloud.Host commands-md > docs/COMMANDS.md"
+            "docs/COMMANDS.md is out of date. Regenerate it with: Firecloud.Host commands-md > docs/COMMANDS.md"
         );
     }
 
@@ -25,7 +25,7 @@ public sealed class CommandTableTests
     {
         Assert.All(CommandTable.Served, spec =>
         {
-            Assert.True(spec.Plan is null != spec.Run is null, $"{spec.Name} needs Plan or Run, not both.");
+            Assert.True(spec.Plan is null != spec.Run is null, $"{spec.Name} must set exactly one of Plan and Run.");
             Assert.EndsWith(".", spec.Summary.TrimEnd('`'), StringComparison.Ordinal);
             Assert.Equal(spec.Name, spec.Name.ToUpperInvariant());
             Assert.NotEqual(0, spec.Arity);
@@ -33,12 +33,12 @@ public sealed class CommandTableTests
             var several = spec.Keys is { First: > 0 } keys && (keys.Last < 0 || keys.Last > keys.First);
             Assert.True(
                 !several || spec.Atomicity is not null,
-                $"{spec.Name} names several keys: say what happens at one moment."
+                $"{spec.Name} accepts multiple keys, so it must document its atomicity."
             );
             var touchesKeys = spec.Keys.First > 0;
             Assert.True(
                 !touchesKeys || (spec.Flags & (CommandFlags.Write | CommandFlags.ReadOnly)) != 0,
-                $"{spec.Name} has keys: does it read or write?"
+                $"{spec.Name} accesses keys, so it must have the Write or ReadOnly flag."
             );
         });
     }
@@ -79,14 +79,15 @@ public sealed class CommandTableTests
     [Fact]
     public void What_differs_from_Redis_in_the_scenario_is_in_the_table()
     {
-        // Behind commands that Redis has not, what others find differs too.
-        var sections = Scenario.Read().Where(s => !s.Title.StartsWith("Not Redis' own", StringComparison.Ordinal));
+        // Skip the sections that use commands that Redis lacks, because the standard commands in those sections then also see
+        // different data.
+        var sections = Scenario.Read().Where(s => !s.Title.StartsWith("Beyond Redis 7", StringComparison.Ordinal));
         foreach (var step in sections.SelectMany(s => s.Steps).Where(s => s.Expected.ContainsKey("redis")))
         {
             var spec = CommandTable.Find(step.Words[0])!;
             Assert.True(
                 spec.Group == "firecloud" || spec.Differs is not null,
-                $"scenario.txt:{step.Line}: {spec.Name} answers other than Redis: say why in Differs."
+                $"scenario.txt:{step.Line}: {spec.Name} responds differently from Redis, so its specification must document the difference."
             );
         }
     }
@@ -107,7 +108,7 @@ public sealed class CommandTableTests
                         .Any(s =>
                             s.For(2, isRedis: false)!.StartsWith("-ERR wrong number of arguments", StringComparison.Ordinal)
                         ),
-                $"{spec.Name} is nowhere in the scenario with a wrong number of arguments."
+                $"scenario.txt does not test {spec.Name} with a wrong number of arguments."
             );
             var played = steps[spec.Name]
                 .SelectMany(s => s.Words.Skip(1))
@@ -116,7 +117,7 @@ public sealed class CommandTableTests
             var options = Regex.Matches(spec.Syntax, "[A-Z][A-Z-]+").Select(m => m.Value);
             Assert.True(
                 !options.Except(played).Except(PlayedAsBytes).Any(),
-                $"{spec.Name} is nowhere in the scenario with {string.Join(", ", options.Except(played))}."
+                $"scenario.txt does not test {spec.Name} with the options {string.Join(", ", options.Except(played))}."
             );
         }
     }

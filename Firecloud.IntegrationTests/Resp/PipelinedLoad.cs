@@ -1,8 +1,8 @@
-// PipelinedLoad.cs - clients of the Redis protocol that send several commands before they read the answers, while something
-// happens to the nodes; every command and answer is recorded, and at the end the history is checked.
+// Redis clients send pipelined commands while a test injects node failures. Every command and response is recorded, and the
+// history is checked for linearizability at the end.
 //
-// A command whose answer did not come before the connection was lost stays open in the history: it may have been done, or be done
-// later.
+// If the connection is lost before a response arrives, the command stays pending in the history, because it may have been applied
+// or may still be applied later.
 using System.Globalization;
 using System.Net.Sockets;
 using System.Text;
@@ -34,11 +34,13 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
     private int _throttleAfterBatches = int.MaxValue;
     private Task[] _clients = [];
 
-    /// <summary>Pipelines that were answered to their ends.</summary>
+    /// <summary>Gets the number of pipelined batches for which all responses were received.</summary>
     public int Batches => Volatile.Read(ref _batches);
 
-    /// <summary>Runs the clients until the faults are over.</summary>
-    /// <returns>What it came to, for people; fails where the history can't be explained.</returns>
+    /// <summary>
+    /// Runs the clients until the fault injection completes, and fails the test if the history is not linearizable.
+    /// </summary>
+    /// <returns>A human-readable summary of the command outcomes.</returns>
     public async Task<string> RunAsync(Func<Task> faults)
     {
         using var stop = new CancellationTokenSource();
@@ -60,11 +62,11 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
         Assert.True(result.IsOk, $"seed {seed}\n{result}");
         int Count(Outcome outcome) => history.Count(o => o.Answer.Outcome == outcome);
         var done = Count(Outcome.Done);
-        Assert.True(done > Batches * Pipeline / 2, $"{done} of {history.Count} were done.");
+        Assert.True(done > Batches * Pipeline / 2, $"Only {done} of {history.Count} commands succeeded.");
         return $"{history.Count} commands: {done} done, {Count(Outcome.Refused)} refused, {Count(Outcome.Unknown)} unknown";
     }
 
-    /// <summary>Waits until so many more pipelines were answered.</summary>
+    /// <summary>Waits until the given number of additional batches has completed.</summary>
     public async Task UntilAsync(int more)
     {
         Volatile.Write(ref _throttleAfterBatches, int.MaxValue);
@@ -95,7 +97,7 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
             }
             catch (Exception e) when (e is IOException or SocketException)
             {
-                await Task.Delay(20, CancellationToken.None); // it is gone; go on at the next one
+                await Task.Delay(20, CancellationToken.None); // The node is down, so the client tries the next node.
             }
         }
     }
@@ -171,7 +173,7 @@ internal sealed class PipelinedLoad(Func<int, int> port, int nodes, int seed, bo
         }
     }
 
-    // [value, "version"]
+    // Parses a FIRECLOUD.GET response of the form [value, "version"] and remembers both for later conditional writes.
     private static Answer Seen(string key, string answer, Dictionary<string, (string?, EntryVersion)> seen)
     {
         var parts = answer[1..^1].Split(", ");

@@ -3,7 +3,7 @@ using System.Net.Sockets;
 
 namespace Firecloud.IntegrationTests.Resp;
 
-/// <summary>A redis-server of this machine's, without files.</summary>
+/// <summary>A local redis-server process with persistence disabled.</summary>
 internal sealed class RealRedis : IAsyncDisposable
 {
     private readonly ServerProcess _process;

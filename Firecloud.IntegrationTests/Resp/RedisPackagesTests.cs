@@ -1,5 +1,5 @@
-// RedisPackagesTests.cs - packages for .NET that people use with Redis, unchanged, at Firecloud and at a real redis-server: both
-// do what the package promises. docs/COMMANDS.md lists them.
+// Runs popular .NET Redis packages, unmodified, against both Firecloud and a real redis-server. Each package must behave as
+// documented on both servers. docs/COMMANDS.md lists the packages.
 using Medallion.Threading.Redis;
 using Microsoft.Extensions.Caching.Distributed;
 using Microsoft.Extensions.Caching.StackExchangeRedis;
@@ -35,7 +35,7 @@ public sealed class RedisPackagesTests
         await cache.SetStringAsync("for ever", "x", new DistributedCacheEntryOptions());
         Assert.Null(await cache.GetAsync("nosuch"));
 
-        // Each use makes it live as long again; unused it goes.
+        // Each refresh resets the sliding expiration. Without refreshes, the entry expires.
         await redis.PassAsync(3, () => cache.RefreshAsync("b"));
         Assert.NotNull(await cache.GetAsync("b"));
         await redis.PassAsync(3);
@@ -59,7 +59,7 @@ public sealed class RedisPackagesTests
         Assert.False(await database.LockExtendAsync("lock", "you", 2 * minute));
         Assert.True(await database.LockExtendAsync("lock", "me", 2 * minute));
         Assert.InRange((await database.KeyTimeToLiveAsync("lock"))!.Value, minute, 2 * minute);
-        // Who does not hold it can't release it.
+        // Only the holder of the lock can release it.
         Assert.False(await database.LockReleaseAsync("lock", "you"));
         Assert.Equal("me", await database.LockQueryAsync("lock"));
         Assert.True(await database.LockReleaseAsync("lock", "me"));
@@ -106,14 +106,14 @@ public sealed class RedisPackagesTests
         await using (var held = await mine.AcquireAsync())
         {
             Assert.Null(await yours.TryAcquireAsync());
-            // It renews what it holds: the lock outlives its first expiry.
+            // The library renews the lock, so the lock stays held beyond its initial expiration.
             await redis.PassAsync(4);
             Assert.Null(await yours.TryAcquireAsync());
             Assert.False(held.HandleLostToken.IsCancellationRequested);
         }
         await using var next = await yours.TryAcquireAsync();
         Assert.NotNull(next);
-        // A lock that another one has taken by force is lost, and its holder is told.
+        // If another client overwrites the lock's key, the library must notify the holder that the lock was lost.
         await redis.Database.StringSetAsync("name", "other");
         var lost = new TaskCompletionSource();
         await using var told = next.HandleLostToken.Register(lost.SetResult);
@@ -150,7 +150,7 @@ public sealed class RedisPackagesTests
     public static TheoryData<string> Servers => ["Firecloud", "redis-server"];
 }
 
-/// <summary>A cluster or a real redis-server, and a client of it.</summary>
+/// <summary>A Firecloud cluster or a real redis-server, together with a connected StackExchange.Redis client.</summary>
 internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultiplexer connection) : IAsyncDisposable
 {
     public IConnectionMultiplexer Connection => connection;
@@ -172,9 +172,11 @@ internal sealed class RedisOrFirecloud(IAsyncDisposable server, ConnectionMultip
         return new RedisOrFirecloud(cluster, await ConnectionMultiplexer.ConnectAsync(options));
     }
 
-    /// <summary>Comes back once a key that lives so long is gone: by the server's clock the time has passed.</summary>
-    /// <param name="seconds">How long.</param>
-    /// <param name="meanwhile">Done again and again.</param>
+    /// <summary>
+    /// Waits until the given time has passed on the server's clock, by polling a key that expires after that time.
+    /// </summary>
+    /// <param name="seconds">The time to wait, in seconds.</param>
+    /// <param name="meanwhile">An action to run repeatedly during the wait, or null for none.</param>
     public async Task PassAsync(int seconds, Func<Task>? meanwhile = null)
     {
         await Database.StringSetAsync("clock", "", TimeSpan.FromSeconds(seconds));

@@ -1,4 +1,4 @@
-// RespClientsTests.cs - the clients that people have: redis-cli, redis-benchmark, StackExchange.Redis.
+// Tests Firecloud with the standard Redis clients redis-cli, redis-benchmark and StackExchange.Redis.
 using System.Globalization;
 using StackExchange.Redis;
 using Xunit;
@@ -86,7 +86,7 @@ public sealed class RespClientsTests
             found.Add(key!);
         Assert.Equal(1000, found.Count);
 
-        // The node that the client has chosen for its writes goes.
+        // Crash the node to which the client sends its writes.
         var used = ((System.Net.IPEndPoint)(await database.IdentifyEndpointAsync("k"))!).Port;
         await cluster.CrashAsync(Enumerable.Range(0, 4).Single(n => cluster.RespPort(n) == used));
         for (var end = DateTime.UtcNow.AddSeconds(60); ; await Task.Delay(50))
@@ -100,7 +100,7 @@ public sealed class RespClientsTests
             }
             catch (Exception e) when (e is RedisException or TimeoutException && DateTime.UtcNow < end)
             {
-                // It looks for another node.
+                // The client has not failed over to another node yet, so the loop retries.
             }
         }
         Assert.Equal("again", await database.StringGetAsync("key:17"));

@@ -1,4 +1,4 @@
-// RespLoadTests.cs - nodes are killed under clients with pipelines: every answer is right, or says that nobody can know.
+// Kills nodes while Redis clients send pipelined commands. Every response must be correct or must report an unknown outcome.
 using Firecloud.IntegrationTests.Processes;
 using Xunit;
 using Xunit.Abstractions;
@@ -52,7 +52,7 @@ public sealed class RespLoadTests(SharedCluster shared, ITestOutputHelper output
                 cluster.Start(2);
                 await cluster.UntilAsync(2, s => s.Members.All(m => m is { Reachable: true, Voting: true }));
                 await load.UntilAsync(200);
-                // The one with two votes, which is the master too.
+                // Node 0 is the master and has two votes.
                 await cluster.Node(0).KillAsync();
                 await load.UntilAsync(300);
             })

@@ -1,4 +1,4 @@
-// RespPushTests.cs - what clients of the Redis protocol are told of changes: caches, subscriptions, FIRECLOUD.WATCH.
+// Tests the change notifications for Redis clients: client-side cache invalidation, keyspace subscriptions and FIRECLOUD.WATCH.
 using System.Text;
 using Firecloud.Actors.Settings;
 using Firecloud.Protocol;
@@ -19,12 +19,13 @@ public sealed class RespPushTests
         await other.AskAsync("SET", "read", "1");
         Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON"));
         Assert.Equal("\"1\"", await caching.AskAsync("GET", "read"));
-        Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON")); // forgets nothing
+        // Enabling tracking again keeps the tracked keys.
+        Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON"));
         Assert.StartsWith("-ERR BCAST", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST"), StringComparison.Ordinal);
         await other.AskAsync("SET", "not read", "1");
         await other.AskAsync("SET", "read", "2");
         Assert.Equal("[\"invalidate\", [\"read\"]]", await caching.ReadAsync());
-        // Once is enough until it is read again.
+        // The server sends no further invalidation for the key until the client reads the key again.
         await other.AskAsync("SET", "read", "3");
         Assert.Equal("\"3\"", await caching.AskAsync("GET", "read"));
         await other.AskAsync("DEL", "read");
@@ -39,7 +40,8 @@ public sealed class RespPushTests
         await using var caching = await cluster.ConnectAsync(1, protocol: 3);
         await using var other = await cluster.ConnectAsync(2);
         Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "a:", "PREFIX", "b:"));
-        Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "d:")); // one more
+        // Adds a prefix and keeps the others.
+        Assert.Equal("+OK", await caching.AskAsync("CLIENT", "TRACKING", "ON", "BCAST", "PREFIX", "d:"));
         foreach (var key in new[] { "c:1", "a:1", "b:1" })
             await other.AskAsync("SET", key, "1");
         var told = new[] { await caching.ReadAsync(), await caching.ReadAsync() };
@@ -71,11 +73,11 @@ public sealed class RespPushTests
         var number = 0;
         foreach (var each in new[] { first, second, third, fourth })
             Assert.Equal("+OK", await FollowAsync(each, "ann", 64));
-        Assert.StartsWith("-ERR This user may follow 0 more", await FollowAsync(fifth, "ann", 1), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR This user can subscribe to 0 more", await FollowAsync(fifth, "ann", 1), StringComparison.Ordinal);
         Assert.Equal("+OK", await FollowAsync(other, "bob", 64));
         Assert.Equal("+OK", await first.AskAsync("CLIENT", "TRACKING", "OFF"));
         time.Advance(TimeSpan.FromMilliseconds(UserPrefixes.CountsOnMs - 1));
-        Assert.StartsWith("-ERR This user may follow 0 more", await FollowAsync(fifth, "ann", 1), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR This user can subscribe to 0 more", await FollowAsync(fifth, "ann", 1), StringComparison.Ordinal);
         time.Advance(TimeSpan.FromMilliseconds(1));
         Assert.Equal("+OK", await FollowAsync(fifth, "ann", 1));
 
@@ -143,7 +145,7 @@ public sealed class RespPushTests
         await using var other = await cluster.ConnectAsync(1);
         await client.AskAsync("SUBSCRIBE", "__keyspace@0__:user:7");
         await client.AskAsync("PSUBSCRIBE", "__keyspace@0__:user:*");
-        // The last time that there is lies beyond what a date can say.
+        // This expiration time is beyond the range of DateTimeOffset, and must not break the notification.
         Assert.Equal("+OK", await other.AskAsync("SET", "user:7", "v", "PXAT", "9000000000000000000"));
         var told = new[] { await client.ReadAsync(), await client.ReadAsync() };
         Assert.Equal(
@@ -155,11 +157,12 @@ public sealed class RespPushTests
         );
         Assert.Equal("+OK", await client.AskAsync("CLIENT", "TRACKING", "ON"));
         Assert.Equal("\"v\"", await client.AskAsync("GET", "user:7"));
-        // With RESP2 it could not tell them from answers.
+        // After a switch to RESP2, the server must stop sending push messages, because the client could not distinguish them from
+        // responses.
         Assert.StartsWith("[\"server\"", await client.AskAsync("HELLO", "2"), StringComparison.Ordinal);
         await other.AskAsync("SET", "user:7", "w");
         Assert.Equal("\"w\"", await client.AskAsync("GET", "user:7"));
-        // Of several channels none is subscribed to where one can't be.
+        // If one of the channels is invalid, SUBSCRIBE must not subscribe to any of them.
         Assert.StartsWith(
             "-ERR 'news'",
             await client.AskAsync("SUBSCRIBE", "__keyspace@0__:a", "news"),

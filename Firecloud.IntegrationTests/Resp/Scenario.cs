@@ -1,11 +1,15 @@
-// Scenario.cs - plays scenario.txt: commands and the answers expected, of Firecloud and where they differ of Redis.
+// Parses and runs scenario.txt, which lists commands with their expected responses. The file has these kinds of lines:
 //
-// == title      a new connection, after FLUSHALL
-// > command     as redis-cli takes it
-// raw> "bytes"  sent as they are
-// answer        as RespReply writes it; … stands for any text. "2> " and "3> " before it: in that protocol only. "redis> ":
-// Redis' own. closed        the server has closed the connection
-// wait MS       so many milliseconds pass: what expires within them is gone
+// "== title" starts a section, which runs on a new connection after FLUSHALL.
+//
+// "> command" sends a command that is written in redis-cli syntax. "raw> bytes" sends a quoted string unchanged.
+//
+// "closed" expects that the server has closed the connection.
+//
+// "wait MS" waits for MS milliseconds, so that keys with a shorter time to live expire.
+//
+// Any other line is an expected response in the format of RespReply, where "…" matches any text. The prefixes "2> " and "3> "
+// restrict the line to RESP2 or RESP3. The prefix "redis> " gives the response of Redis where it differs from Firecloud.
 using System.Globalization;
 using System.Text;
 using System.Text.RegularExpressions;
@@ -18,7 +22,7 @@ internal sealed record ScenarioStep(int Line, string Command, bool IsRaw)
 {
     public Dictionary<string, string> Expected { get; } = [];
 
-    /// <summary>Milliseconds to wait once it is answered.</summary>
+    /// <summary>Gets or sets the time to wait after the response, in milliseconds.</summary>
     public int WaitMs { get; set; }
 
     public byte[][] Words =>
@@ -34,7 +38,7 @@ internal static class Scenario
 {
     private static readonly string[] Marks = ["2", "3", "redis"];
 
-    /// <summary>The steps, by section.</summary>
+    /// <summary>Parses scenario.txt and returns its steps, grouped by section.</summary>
     public static IReadOnlyList<(string Title, List<ScenarioStep> Steps)> Read()
     {
         var lines = File.ReadAllLines(Path.Combine(Command.Root, "Firecloud.IntegrationTests/Resp/scenario.txt"));
@@ -58,8 +62,8 @@ internal static class Scenario
         return sections;
     }
 
-    /// <summary>Plays it all.</summary>
-    /// <returns>What was not as expected.</returns>
+    /// <summary>Runs all steps of the scenario against a server.</summary>
+    /// <returns>A description of each response that did not match the expected response.</returns>
     public static async Task<IReadOnlyList<string>> PlayAsync(int port, int protocol, bool isRedis)
     {
         var wrong = new List<string>();
@@ -72,13 +76,13 @@ internal static class Scenario
             {
                 var expected = step.For(protocol, isRedis);
                 if (expected is null)
-                    throw new FormatException($"scenario.txt:{step.Line}: no answer is expected of {step.Command}.");
+                    throw new FormatException($"scenario.txt:{step.Line}: the command {step.Command} has no expected response.");
                 await client.SendAsync(step.IsRaw ? step.Words[0] : RespClient.Bytes(step.Words));
                 foreach (var each in expected.Split('\n'))
                 {
                     var answer = await client.ReadAsync() ?? "closed";
                     if (!Matches(each, answer))
-                        wrong.Add($"scenario.txt:{step.Line} ({title}): {step.Command}\n  expected {each}\n  answered {answer}");
+                        wrong.Add($"scenario.txt:{step.Line} ({title}): {step.Command}\n  expected {each}\n  received {answer}");
                 }
                 if (step.WaitMs > 0)
                     await Task.Delay(step.WaitMs);

@@ -3,7 +3,7 @@ using Xunit;
 namespace Firecloud.IntegrationTests.Resp;
 
 /// <summary>Runs the commands in scenario.txt against Firecloud and against Redis.</summary>
-/// <remarks>The scenario expects exact TTL values, so a pause of half a second between two commands fails it.</remarks>
+/// <remarks>The scenario expects exact TTL values, so a pause of half a second between two commands fails the test.</remarks>
 [Collection("Exclusive")]
 public sealed class ScenarioTests
 {

@@ -3,7 +3,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;
 
-/// <summary>Nodes whose small disk is filled by another program.</summary>
+/// <summary>Tests the behavior of a cluster when another program fills the disks of its nodes.</summary>
 public class FullDiskTests
 {
     private const string Small = """
@@ -67,7 +67,8 @@ public class FullDiskTests
         using var disk = new SmallDisk(48);
         await using var cluster = await InProcessCluster.StartAsync(onDisk: true, settings: Small);
         await cluster.CrashAsync(2);
-        cluster.StartNode(2, $"firecloud.storage.data-dir = \"{disk.Folder}\""); // a new, empty and small one: it recovers
+        // The node recovers onto the empty small disk.
+        cluster.StartNode(2, $"firecloud.storage.data-dir = \"{disk.Folder}\"");
         await cluster.UntilAsync(2, s => s.State == "voting");
         disk.FillAllBut(256 << 10);
         for (var node = 0; node < 4; node++)

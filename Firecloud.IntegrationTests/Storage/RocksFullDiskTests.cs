@@ -1,5 +1,5 @@
-// RocksFullDiskTests.cs - a disk that others fill: what must go on goes on, and all is well again when there is room, without
-// reopening.
+// Tests the RocksDB store on a disk that another program fills. Deletes must keep working, and the store must resume normal
+// operation without being reopened when space is freed.
 using System.Diagnostics;
 using Firecloud.Actors.Storage;
 using Xunit;
@@ -26,7 +26,7 @@ public sealed class RocksFullDiskTests : IDisposable
     {
         var store = Open();
         Assert.False(store.IsFull);
-        // RocksDB takes some for its log and manifest
+        // RocksDB uses up to 8 MiB for its log and manifest.
         Assert.InRange(_disk!.Free, (64 << 20) - Reserve - (8 << 20), (64 << 20) - Reserve);
     }
 
@@ -36,7 +36,7 @@ public sealed class RocksFullDiskTests : IDisposable
         var store = Open();
         await PutAsync(store, 400, Large);
         _disk!.FillAllBut(1 << 20);
-        store.Poll(); // nothing is written: it is seen all the same
+        store.Poll(); // The store detects the full disk even without a write.
         Assert.Equal((true, false), (store.IsFull, store.IsExhausted));
         Assert.InRange(store.FreeBytes, 10 << 20, 15 << 20);
         await PutAsync(store, 400, null);
@@ -59,7 +59,7 @@ public sealed class RocksFullDiskTests : IDisposable
         await PutAsync(store, 40, Large);
         _disk!.FillAllBut(1 << 20);
         store.Poll();
-        _disk.FillAllBut(0); // the reserve is eaten too
+        _disk.FillAllBut(0); // Also consume the space that the store released from its reserve.
         store.Poll();
         Assert.True(store.IsExhausted);
         store.Flush();
@@ -68,7 +68,8 @@ public sealed class RocksFullDiskTests : IDisposable
         Assert.True(store.IsExhausted);
         _disk.FillAllBut(-1);
         store.Poll();
-        Assert.Equal((false, true), (store.IsFull, store.IsExhausted)); // there is room, but RocksDB has not tried again yet
+        // Space is free, but RocksDB has not retried the flush yet.
+        Assert.Equal((false, true), (store.IsFull, store.IsExhausted));
         await UntilAsync(() =>
         {
             store.Poll();
@@ -82,7 +83,7 @@ public sealed class RocksFullDiskTests : IDisposable
     private static async Task UntilAsync(Func<bool> done)
     {
         for (var watch = Stopwatch.StartNew(); !done(); await Task.Delay(20))
-            Assert.True(watch.Elapsed < Patience, "too late");
+            Assert.True(watch.Elapsed < Patience, "The store did not reach the expected state within the timeout.");
     }
 
     private RocksRecordStore Open() => _bench.Open(_bench.Options with { Folder = _disk!.Folder, ReserveBytes = Reserve });

@@ -2,13 +2,13 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Storage;
 
-/// <summary>A file system in memory that is soon full.</summary>
+/// <summary>A small tmpfs file system for tests of full disks.</summary>
 internal sealed class SmallDisk : IDisposable
 {
     private readonly string _root;
 
-    /// <param name="mebibytes">Its size.</param>
-    /// <param name="root">Where it is mounted: a folder that is not there yet; null for one of its own.</param>
+    /// <param name="mebibytes">The size of the file system, in MiB.</param>
+    /// <param name="root">The mount point, which must not exist yet, or null to use a new temporary directory.</param>
     public SmallDisk(int mebibytes, string? root = null)
     {
         _root = root is null
@@ -22,7 +22,9 @@ internal sealed class SmallDisk : IDisposable
 
     public long Free => new DriveInfo(_root).AvailableFreeSpace;
 
-    /// <summary>Another program's file takes all but so many bytes; -1: it goes.</summary>
+    /// <summary>
+    /// Writes a filler file so that only the given number of bytes stays free. A negative number deletes the filler file.
+    /// </summary>
     public void FillAllBut(long free)
     {
         var path = Path.Combine(_root, "other");
@@ -48,13 +50,13 @@ internal sealed class SmallDisk : IDisposable
     }
 }
 
-/// <summary>A test that mounts a file system: only root may.</summary>
+/// <summary>Marks a test that mounts a file system. The test is skipped unless it runs as root on Linux.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class SmallDiskFactAttribute : FactAttribute
 {
     public SmallDiskFactAttribute()
     {
         if (!OperatingSystem.IsLinux() || !Environment.IsPrivilegedProcess)
-            Skip = "Mounting a tmpfs needs Linux and root.";
+            Skip = "Mounting a tmpfs requires Linux and root privileges.";
     }
 }

@@ -2,16 +2,17 @@ using System.Text;
 
 namespace Firecloud.IntegrationTests.Web;
 
-/// <summary>A span as a collector gets it.</summary>
-/// <param name="Trace">Hexadecimal.</param>
-/// <param name="Id">Hexadecimal.</param>
-/// <param name="Parent">Hexadecimal; empty for the first.</param>
-/// <param name="Name">What is done.</param>
+/// <summary>A trace span as received by an OTLP collector.</summary>
+/// <param name="Trace">The trace ID, in hexadecimal.</param>
+/// <param name="Id">The span ID, in hexadecimal.</param>
+/// <param name="Parent">The ID of the parent span, in hexadecimal, or an empty string for a root span.</param>
+/// <param name="Name">The name of the operation that the span represents.</param>
 internal sealed record OtlpSpan(string Trace, string Id, string Parent, string Name)
 {
-    private static readonly int[] WayToSpans = [1, 2, 2]; // resource_spans, scope_spans, spans
+    // The field numbers of resource_spans, scope_spans and spans.
+    private static readonly int[] WayToSpans = [1, 2, 2];
 
-    /// <summary>Those of an ExportTraceServiceRequest (opentelemetry-proto, trace/v1/trace.proto).</summary>
+    /// <summary>Parses the spans of an ExportTraceServiceRequest (see trace/v1/trace.proto in opentelemetry-proto).</summary>
     public static IEnumerable<OtlpSpan> Read(byte[] request) =>
         WayToSpans
             .Aggregate((IEnumerable<byte[]>)[request], (messages, field) => messages.SelectMany(m => Fields(m, field)))
@@ -24,7 +25,7 @@ internal sealed record OtlpSpan(string Trace, string Id, string Parent, string N
 
     private static string Hex(byte[] span, int field) => Convert.ToHexStringLower(Fields(span, field).SingleOrDefault() ?? []);
 
-    // Fields of a message that have a length: the wire format of Protocol Buffers.
+    // Returns the contents of all length-delimited fields with the given field number in a Protocol Buffers message.
     private static List<byte[]> Fields(byte[] message, int wanted)
     {
         var (found, at) = (new List<byte[]>(), 0);

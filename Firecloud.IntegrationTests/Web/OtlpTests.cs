@@ -7,7 +7,9 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
 
-/// <summary>Metrics and traces are pushed where OpenTelemetry's variables say.</summary>
+/// <summary>
+/// Checks that a node exports metrics and traces to the endpoint in the standard OpenTelemetry environment variables.
+/// </summary>
 public sealed partial class OtlpTests : IDisposable
 {
     private const string OfHttp = "Microsoft.AspNetCore.Hosting.HttpRequestIn";
@@ -39,13 +41,13 @@ public sealed partial class OtlpTests : IDisposable
         await using var cluster = await ProcessCluster.StartAsync(
             new ProcessClusterOptions { Votes = [1, 1], WrapCommand = (_, command) => command.WithEnvironment(environment) }
         );
-        await UntilAsync(() => cluster.Node(0).Log.Contains("Page, metrics", StringComparison.Ordinal));
+        await UntilAsync(() => cluster.Node(0).Log.Contains("Serving the web UI, metrics", StringComparison.Ordinal));
         Assert.True((await cluster.Client.PutAsync("k", "v")).IsDone);
 
         using var http = new HttpClient();
         var page = PageAddress().Match(cluster.Node(0).Log).Value;
         var trace = Convert.ToHexStringLower(RandomNumberGenerator.GetBytes(16));
-        // Some keys are this node's own, others the other's.
+        // Write several keys, so that each of the two nodes owns some of them.
         for (var key = 0; key < 10; key++)
         {
             using var request = new HttpRequestMessage(HttpMethod.Put, $"{page}/api/v1/keys/k{key}");
@@ -61,7 +63,8 @@ public sealed partial class OtlpTests : IDisposable
         );
     }
 
-    // From the client's id down to each span, by names.
+    // Returns one path per span. A path consists of the client's span ID, followed by the span names from the outermost span down
+    // to that span.
     private IEnumerable<string[]> Ways(string trace)
     {
         var spans = _received
@@ -107,7 +110,7 @@ public sealed partial class OtlpTests : IDisposable
             }
             catch (Exception e) when (e is HttpListenerException or ObjectDisposedException)
             {
-                return; // closed
+                return; // The listener was closed at the end of the test.
             }
         }
     }

@@ -1,4 +1,4 @@
-// PageTests.cs - the operators' page in a real browser. Its pictures stay in TestResults/page.
+// Tests the web UI in a real browser. Screenshots are saved in TestResults/page.
 using Deque.AxeCore.Playwright;
 using Firecloud.Host.Web;
 using Firecloud.IntegrationTests.Resp;
@@ -7,14 +7,14 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
 
-/// <summary>Needs a browser, from Debian.</summary>
+/// <summary>Marks a test that needs the browser from the Debian package chromium.</summary>
 [AttributeUsage(AttributeTargets.Method)]
 internal sealed class ChromiumFactAttribute : FactAttribute
 {
     public const string Program = "/usr/bin/chromium";
 
     private static readonly string? Missing = Programs.WhyNot(Program, "--version") is { } why
-        ? $"chromium is missing: scripts/test.sh installs it where it can. {why}"
+        ? $"Chromium is not installed. Install the Debian package chromium, or run scripts/test.sh. {why}"
         : null;
 
     public ChromiumFactAttribute() => Skip = Missing;
@@ -45,7 +45,7 @@ public sealed class PageTests : IAsyncLifetime
         );
         var page = await browser.NewPageAsync(new() { BaseURL = $"http://{_server.Address}", ColorScheme = ColorScheme.Light });
         await page.GotoAsync("/");
-        await SaysAsync(page, "#summary", "All 4 nodes serve.");
+        await SaysAsync(page, "#summary", "All 4 nodes are serving.");
         await CheckAsync(page, "light");
 
         await page.FillAsync("#key-name", "greeting");
@@ -57,13 +57,13 @@ public sealed class PageTests : IAsyncLifetime
         await page.ClickAsync("#key-save");
         await UntilValueAsync("good night");
         await page.ClickAsync("#key-delete");
-        await SaysAsync(page, "#key-answer", "Press again");
-        await Task.Delay(1000); // two presses at once count as one
+        await SaysAsync(page, "#key-answer", "to permanently delete");
+        await Task.Delay(1000); // Wait, because the page ignores the second click of a double click.
         await page.ClickAsync("#key-delete");
         await UntilValueAsync(null);
 
         await _cluster.CutAsync([0], [2]);
-        await page.Locator("#links [data-from='0'][data-to='2'][data-way='via']").WaitForAsync();
+        await page.Locator("#links [data-from='0'][data-to='2'][data-route='via']").WaitForAsync();
         await page.EmulateMediaAsync(new() { ColorScheme = ColorScheme.Dark });
         await CheckAsync(page, "dark-cut");
         await page.SetViewportSizeAsync(360, 740);
@@ -71,6 +71,8 @@ public sealed class PageTests : IAsyncLifetime
 
         await _cluster.CrashAsync(1);
         await SaysAsync(page, "#events", $"{_cluster.NameOf(1)}");
+        // With one member down, losing the master would lose the quorum, so the page must show a warning.
+        await SaysAsync(page, "#top[data-severity='warn'] #summary", "Another member failure could stop the cluster.");
         await _cluster.CrashAsync(2);
         await _cluster.CrashAsync(3);
         await SaysAsync(page, "#summary", "quorum");
@@ -95,7 +97,7 @@ public sealed class PageTests : IAsyncLifetime
         Assert.Equal(1u, _cluster.Node(0).Configuration.Epoch);
         await page.ClickAsync("#member-do");
         await _cluster.UntilAsync(0, s => s.Members.Any(m => m.Address == _cluster.NameOf(4) && m.Voting));
-        await SaysAsync(page, "#summary", "All 4 nodes serve.");
+        await SaysAsync(page, "#summary", "All 4 nodes are serving.");
     }
 
     private static Task SaysAsync(IPage page, string where, string what) =>

@@ -1,4 +1,4 @@
-// WebServerTests.cs - the node's HTTP: health, status, metrics, keys, members, and who may ask for them.
+// Tests the HTTP endpoints of a node (health, status, metrics, keys and members) and their access control.
 using System.Net;
 using System.Text.Json.Nodes;
 using System.Text.RegularExpressions;
@@ -8,7 +8,7 @@ using Xunit;
 
 namespace Firecloud.IntegrationTests.Web;
 
-/// <summary>Four nodes, the HTTP of the first, and a browser there.</summary>
+/// <summary>A fixture with four nodes, a web server on the first node, and an HTTP client for that server.</summary>
 public sealed class WebNodes : IAsyncLifetime
 {
     internal InProcessCluster Cluster { get; private set; } = null!;
@@ -94,10 +94,10 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
     }
 
     [Theory]
-    [InlineData("PUT", "/api/v1/keys/k?expiresMs=soon", "v", "expiresMs = soon")]
-    [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Say order")]
-    [InlineData("POST", "/api/v1/members", "no json", "Say order")]
-    [InlineData("POST", "/api/v1/members", "{\"order\":\"add\",\"new\":\"h:1\",\"votes\":101}", "votes from 0 to 100")]
+    [InlineData("PUT", "/api/v1/keys/k?expiresMs=soon", "v", "Invalid expiresMs value 'soon'")]
+    [InlineData("POST", "/api/v1/members", "{\"order\":\"dance\"}", "Send a JSON object with 'order'")]
+    [InlineData("POST", "/api/v1/members", "no json", "Send a JSON object with 'order'")]
+    [InlineData("POST", "/api/v1/members", "{\"order\":\"add\",\"new\":\"h:1\",\"votes\":101}", "'votes' (0 to 100)")]
     public async Task What_can_t_be_meant_is_refused_with_a_sentence(string method, string path, string body, string why)
     {
         var (code, text) = await SendAsync(new HttpMethod(method), path, body);
@@ -140,7 +140,7 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
             .Order(StringComparer.Ordinal);
         var documented = await File.ReadAllLinesAsync(Path.Combine(Command.Root, "docs", "metrics.md"));
         var missing = string.Join('\n', rows.Except(documented));
-        Assert.True(missing.Length == 0, $"docs/metrics.md lacks\n{missing}");
+        Assert.True(missing.Length == 0, $"These metrics are missing from docs/metrics.md:\n{missing}");
         Assert.Empty(documented.Where(l => l.StartsWith("| `firecloud_", StringComparison.Ordinal)).Except(rows));
         Assert.Contains("firecloud_votes_reachable{otel_scope_name=\"Firecloud.Node\"} 5", text, StringComparison.Ordinal);
     }
@@ -186,8 +186,9 @@ public sealed partial class WebServerTests(WebNodes nodes) : IClassFixture<WebNo
         return (response.StatusCode, await response.Content.ReadAsStringAsync());
     }
 
-    // Labels begin as metrics do, but stand before = or within by (…).
-    [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:member|answer))")]
+    // Matches metric names. The lookbehind excludes the labels firecloud_member and firecloud_outcome, which have the same prefix
+    // as the metrics.
+    [GeneratedRegex("(?:firecloud|dotnet)_\\w+(?=[\\[{ )]|\\\\?\")(?<!firecloud_(?:member|outcome))")]
     private static partial Regex UsedName();
 
     [GeneratedRegex("^# TYPE (\\S+) (\\S+)\n(?:# UNIT .*\n)?# HELP \\S+ (.*)$", RegexOptions.Multiline)]

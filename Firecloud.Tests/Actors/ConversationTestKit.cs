@@ -15,8 +15,9 @@ using Xunit.Abstractions;
 namespace Firecloud.Tests.Actors;
 
 /// <summary>
-/// Runs one actor of one node in a four-member cluster with default settings. Member 0 is the master and has two votes, the
-/// other members have one vote each, and a quorum is three votes. Every other actor of the cluster is a probe.
+/// The base class of tests that run one actor of one node in a four-member cluster with default settings. Member 0 is the master
+/// and has two votes, the other members have one vote each, and a quorum is three votes. Every other actor of the cluster is a
+/// test probe.
 /// </summary>
 /// <remarks>
 /// The actor and its timers run on the test's thread. When a send or <see cref="Advance"/> returns, the actor has therefore
@@ -69,15 +70,15 @@ public abstract class ConversationTestKit : TestKit
 
     private protected PeerProbe[] Scans { get; }
 
-    /// <summary>The supervisor of the actor under test.</summary>
+    /// <summary>Gets the probe that acts as the supervisor of the actor under test.</summary>
     private protected PeerProbe Parent { get; }
 
     private protected PeerProbe Client { get; }
 
-    /// <summary>The member on which the actor under test runs.</summary>
+    /// <summary>Gets the index of the member on which the actor under test runs.</summary>
     private protected int LocalMember => _node.Self;
 
-    /// <summary>The membership that the node has installed.</summary>
+    /// <summary>Gets the cluster configuration that the node has installed.</summary>
     private protected ConfigurationRecord Membership => _node.Record;
 
     /// <summary>Starts the actor under test on a member, and reports all members as reachable.</summary>

@@ -7,7 +7,7 @@ using Record = Firecloud.Protocol.Record;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>Tests a coordinator's messages to and from replicas and clients (docs/protocol.md, sections 4 to 6).</summary>
+/// <summary>Tests the messages that a coordinator exchanges with replicas and clients (see docs/protocol.md).</summary>
 public sealed class CoordinatorConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     private static readonly Ballot MasterBallot = Make.Ballot(round: 5, node: Master);
@@ -24,10 +24,10 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Assert.Equal("v", Make.Text(accept.Record!.Value));
         Client.ExpectNoMsg();
 
-        RespondOk(accept, from: [Master]); // 2 of the 3 required votes
+        RespondOk(accept, from: [Master]); // The write now has 2 of the 3 required votes.
         Client.ExpectNoMsg();
 
-        RespondOk(accept, from: [2]); // 3 of the 3 required votes
+        RespondOk(accept, from: [2]); // The write now has all 3 required votes.
         Assert.Equal(accept.Record.Version, ExpectResult(ResultKind.Done).Version);
     }
 
@@ -39,10 +39,10 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Submit(Make.Put("v"));
         var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
 
-        RespondOk(accept, from: [1, 2]); // 2 of the 3 required votes
+        RespondOk(accept, from: [1, 2]); // The write now has 2 of the 3 required votes.
         Client.ExpectNoMsg();
 
-        RespondOk(accept, from: [3]); // 3 of the 3 required votes
+        RespondOk(accept, from: [3]); // The write now has all 3 required votes.
         ExpectResult(ResultKind.Done);
     }
 
@@ -138,7 +138,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         ExpectForwardedRequest(at: Master);
         ExpectNoMsgAt(Replicas);
 
-        // There is no election. The first request that carries the higher ballot is the takeover.
+        // There is no election. A node takes over a shard by sending a request with a higher ballot.
         SetReachable(1, 2, 3);
         var lookup = ExpectRequest(ReplicaAsk.Lookup, at: [1, 2, 3]);
         Assert.Equal((MasterBallot.Round + 1, 1), (lookup.Ballot.Round, lookup.Ballot.Node));
@@ -200,7 +200,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         var accept = ExpectRequest(ReplicaAsk.Accept, at: [0, 1, 2, 3]);
         RespondOk(accept, from: [Master]);
 
-        Advance(milliseconds: 499); // coordinator.retransmit-after is 500 ms.
+        Advance(milliseconds: 499); // The default of coordinator.retransmit-after is 500 ms.
         ExpectNoMsgAt(Replicas);
 
         Advance(milliseconds: 1);
@@ -219,7 +219,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         Submit(Make.Put("v"));
         var first = ExpectForwardedRequest(at: Master);
 
-        Advance(milliseconds: 1499); // gateway.attempt-timeout is 1500 ms.
+        Advance(milliseconds: 1499); // The default of gateway.attempt-timeout is 1500 ms.
         Coordinators[Master].ExpectNoMsg();
 
         Advance(milliseconds: 51); // The timeout has up to 20 ms of jitter and is checked every 50 ms.
@@ -306,7 +306,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         SetReachable(1, 2);
         Submit(Make.Put("v"), timeoutMs: 5000);
 
-        Advance(milliseconds: 299); // gateway.quorum-grace is 300 ms.
+        Advance(milliseconds: 299); // The default of gateway.quorum-grace is 300 ms.
         Client.ExpectNoMsg();
 
         Advance(milliseconds: 1);
@@ -329,7 +329,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         RespondOk(oldAccept, from: [0, 1, 2, 3]);
         Client.ExpectNoMsg();
 
-        // The Lookup (Paxos phase 1) finds the first attempt on a quorum of the new epoch, so the value is not written again.
+        // The Prepare request finds the first attempt on a quorum of the new epoch, so the value is not written again.
         RespondWith(oldAccept.Record!, lookup, from: [Master, 1]);
         Assert.Equal(oldAccept.Record!.Version, ExpectResult(ResultKind.Done).Version);
         ExpectNoMsgAt(Replicas);
@@ -389,7 +389,7 @@ public sealed class CoordinatorConversationTests(ITestOutputHelper output) : Con
         }
     }
 
-    /// <summary>A request of a client on the local node, which delivers its result to a probe.</summary>
+    /// <summary>A client request on the local node whose result is sent to a probe.</summary>
     private sealed class ClientRequest(Operation operation, int timeoutMs, IActorRef client)
         : PendingRequest(Make.Key, operation, timeoutMs)
     {

@@ -8,7 +8,9 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>Tests that the links actor resets the session with a member that is reachable over UDP but unresponsive.</summary>
+/// <summary>
+/// Tests that the membership actor resets the session with a member that is reachable over UDP but unresponsive.
+/// </summary>
 public sealed class LinksConversationTests(ITestOutputHelper output) : ConversationTestKit(output)
 {
     [Theory]

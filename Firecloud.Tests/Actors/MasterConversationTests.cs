@@ -8,7 +8,7 @@ using Xunit.Abstractions;
 namespace Firecloud.Tests.Actors;
 
 /// <summary>
-/// Tests the messages that the master actor exchanges during a membership change (docs/protocol.md, section 9).
+/// Tests the messages that the master actor exchanges during a membership change (see reconfiguration in docs/protocol.md).
 /// </summary>
 /// <remarks>
 /// The membership is the value of a reserved key. The actor reads and writes that key through the local coordinator, so every
@@ -162,7 +162,7 @@ public sealed class MasterConversationTests(ITestOutputHelper output) : Conversa
         ExpectRequest(OperationKind.Get)
             .Complete(new OperationResult(ResultKind.Done) { Value = _storedValue, Version = _storedVersion });
 
-    // Asserts that the write is conditional on the version that the actor has read.
+    // Expects a compare-and-set of the membership key that is conditional on the version that the actor has read.
     private (PendingRequest Request, ConfigurationRecord Proposed) ExpectCompareAndSet()
     {
         var request = ExpectRequest(OperationKind.CompareVersionAndSet);

@@ -11,7 +11,9 @@ using Record = Firecloud.Protocol.Record;
 
 namespace Firecloud.Tests.Actors;
 
-/// <summary>Tests the messages that the replica of member 1 exchanges with coordinators (docs/protocol.md, section 4).</summary>
+/// <summary>
+/// Tests the messages that the replica of member 1 exchanges with coordinators (see replica operations in docs/protocol.md).
+/// </summary>
 public sealed class ReplicaConversationTests : ConversationTestKit
 {
     private const int NewOwner = 2;
@@ -55,7 +57,7 @@ public sealed class ReplicaConversationTests : ConversationTestKit
         sync.SetException(new StoreFailedException("The test simulates a disk failure."));
         Parent.ExpectMsg<StoreFailed>();
 
-        // The replica may have lost data, so it ignores later requests too.
+        // The replica may have lost data in the failed sync, so it also ignores later requests.
         Send(Read(), from: Master);
         Coordinators[Master].ExpectNoMsg();
     }

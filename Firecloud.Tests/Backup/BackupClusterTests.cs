@@ -1,4 +1,4 @@
-// BackupClusterTests.cs - backup and restore of running clusters: four nodes each, over the UDP transport.
+// Tests backup and restore against running clusters that communicate over the UDP transport.
 using System.Text;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
@@ -54,7 +54,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             {
                 for (var i = 0; i < 5; i++)
                 {
-                    // The checker takes each key's record in the file for a get that was under way for as long as the backup.
+                    // The linearizability checker treats each key's record in the file as the result of a read that lasted for
+                    // the entire backup.
                     var gets = load.CallGets();
                     var backup = FirecloudBackup.BackupAsync(client, Path.Combine(_folder, $"{i}"));
                     if (nodeFails && i == 2)
@@ -77,7 +78,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         {
             var entry = (await restored.GetAsync($"k{i}")).Result;
             Assert.Equal(saved.TryGetValue($"k{i}", out var r) ? Encoding.UTF8.GetString(r.Value) : null, entry?.Text);
-            // Also of a key that the file does not have: a lock that was deleted before must not give an old fence again.
+            // The epoch must also be higher for keys that are not in the backup, so that a lock that was deleted before the
+            // backup cannot issue an old fencing token again.
             Assert.True((await restored.PutAsync($"k{i}", "next")).Result.Ballot.Epoch > summary.HighestEpoch);
             Assert.True(entry is null || entry.Version > highest);
         }
@@ -154,9 +156,9 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         var refused = await Assert.ThrowsAsync<FirecloudException>(async () =>
         {
             await foreach (var record in scan.ReadAsync(default))
-                Assert.Fail($"{record} without a quorum");
+                Assert.Fail($"The scan returned {record} without a quorum.");
         });
-        Assert.Contains("of 3 votes needed can be read", refused.Message, StringComparison.Ordinal);
+        Assert.Contains("of the 3 required votes", refused.Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -177,9 +179,9 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
         Assert.Equal(("backup", 1.0, 7), (told[^1].Step, told[^1].Fraction, told[^1].Records));
 
         var full = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(client, summary.File));
-        Assert.Contains("holds keys; nothing was written", full.Message, StringComparison.Ordinal);
+        Assert.Contains("already contains keys, so nothing was written", full.Message, StringComparison.Ordinal);
         Assert.False(full.MayHaveHappened);
-        await client.PutAsync("empty", "not any more");
+        await client.PutAsync("empty", "no longer empty");
         await client.PutAsync("other", "stays");
         await FirecloudBackup.RestoreAsync(client, summary.File, force: true);
         Assert.Equal("", (await client.GetAsync("empty")).Result!.Text);
@@ -189,9 +191,10 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             [1, 1, 1],
             "firecloud.limits.value = 1 KiB, firecloud.shards = 7"
         );
-        await using var local = FirecloudClient.For(small.System(0)); // a node's own client does it too
+        // A client that is embedded in a node can also run a restore.
+        await using var local = FirecloudClient.For(small.System(0));
         var wrong = await Assert.ThrowsAsync<FirecloudException>(() => FirecloudBackup.RestoreAsync(local, summary.File));
-        Assert.Contains("its longest value 1048576; the cluster allows 1024 and 1024", wrong.Message, StringComparison.Ordinal);
+        Assert.Contains("values of up to 1048576 bytes, but the cluster's limits are 1024 and 1024 bytes", wrong.Message, StringComparison.Ordinal);
         Assert.Null((await local.GetAsync("empty")).Result);
 
         foreach (var i in Enumerable.Range(0, 5))
@@ -247,7 +250,7 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
             (await client.PutAsync("session", "v", Expiry.At(DateTimeOffset.FromUnixTimeMilliseconds(4_102_444_800_123)))).IsDone
         );
         using var lines = new MemoryStream();
-        lines.Write("\uFEFF"u8); // as editors of Windows begin a file
+        lines.Write("\uFEFF"u8); // Some Windows editors start a file with a byte order mark.
         Assert.Equal(502, await FirecloudLines.ExportAsync(client, lines));
         Assert.Contains(
             "{\"keyBase64\":\"/w==\",\"valueBase64\":\"/g==\",",
@@ -275,8 +278,8 @@ public sealed class BackupClusterTests(ITestOutputHelper output) : IDisposable
 
         using var bad = new MemoryStream("{\"key\":\"a\",\"value\":\"b\"}\n\n{\"key\":\"\",\"value\":\"b\"}"u8.ToArray());
         var refused = await Assert.ThrowsAsync<ImportLineException>(() => FirecloudLines.ImportAsync(client, bad));
-        Assert.Equal("Line 3: The key is empty; a key has at least one byte.", refused.Message);
-        Assert.Null((await client.GetAsync("a")).Result); // all of it is checked first
+        Assert.Equal("Line 3: The key is empty. A key must have at least one byte.", refused.Message);
+        Assert.Null((await client.GetAsync("a")).Result); // The import validates all lines before it writes any key.
     }
 
     private static Dictionary<string, BackupRecord> Read(string file)

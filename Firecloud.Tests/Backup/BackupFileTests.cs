@@ -1,4 +1,5 @@
-// BackupFileTests.cs - the file of a backup (docs/backup-format.md): what is written is read back, and nothing else is.
+// Tests the backup file format (docs/backup-format.md). The reader must return exactly the records that were written, and must
+// reject corrupt files.
 using System.Buffers.Binary;
 using CsCheck;
 using Firecloud.Client.Backup;
@@ -82,7 +83,8 @@ public sealed class BackupFileTests : IDisposable
     {
         var random = new Random(7);
         var big = Enumerable.Range(0, 3).Select(_ => Random(random) with { Value = new byte[BackupFormat.BlockSize] }).ToArray();
-        var blocks = Blocks(File.ReadAllBytes(Write(big))); // preamble, header, three of records, end
+        // The file consists of the preamble, a header block, three record blocks and an end block.
+        var blocks = Blocks(File.ReadAllBytes(Write(big)));
         Assert.Equal(6, blocks.Count);
         AssertRefused(Join(0, 1, 2, 4, 5));
         AssertRefused(Join(0, 1, 2, 2, 3, 4, 5));
@@ -100,13 +102,13 @@ public sealed class BackupFileTests : IDisposable
         newer[8] = 3;
         Assert.Contains("has format 3, but this program reads formats 1 to 2", AssertRefused(newer), StringComparison.Ordinal);
         Assert.Contains(
-            "no backup of Firecloud",
+            "is not a Firecloud backup",
             AssertRefused("PK and so on, a file of another kind"u8.ToArray()),
             StringComparison.Ordinal
         );
-        Assert.Contains("no backup of Firecloud", AssertRefused([]), StringComparison.Ordinal);
+        Assert.Contains("is not a Firecloud backup", AssertRefused([]), StringComparison.Ordinal);
         Assert.Contains(
-            "can't be read",
+            "cannot be read",
             Assert.Throws<BackupFileException>(() => FirecloudBackup.Verify(_folder + "/none")).Message,
             StringComparison.Ordinal
         );
@@ -132,26 +134,27 @@ public sealed class BackupFileTests : IDisposable
             writer.Add(Random(new Random(1)));
             Assert.False(File.Exists(target));
         }
-        Assert.Empty(Directory.GetFiles(_folder)); // given up: nothing is left
+        // A writer that is disposed before Complete deletes its partial file.
+        Assert.Empty(Directory.GetFiles(_folder));
 
         using (var writer = new BackupWriter(target))
         {
             writer.Begin(Header);
-            File.WriteAllText(target, "somebody else's");
+            File.WriteAllText(target, "unrelated content");
             Assert.Contains(
-                "is there already",
+                "already exists",
                 Assert.Throws<BackupFileException>(() => writer.Complete(Header.Begun, Highest)).Message,
                 StringComparison.Ordinal
             );
         }
-        Assert.Equal("somebody else's", File.ReadAllText(target));
+        Assert.Equal("unrelated content", File.ReadAllText(target));
         Assert.Contains(
-            "is there already",
+            "already exists",
             Assert.Throws<BackupFileException>(() => new BackupWriter(target)).Message,
             StringComparison.Ordinal
         );
         Assert.Contains(
-            "can't be written",
+            "cannot be written",
             Assert.Throws<BackupFileException>(() => new BackupWriter(_folder + "/no/b")).Message,
             StringComparison.Ordinal
         );
@@ -199,7 +202,7 @@ public sealed class BackupFileTests : IDisposable
     public void Verify_rejects_a_lease_longer_than_the_maximum()
     {
         var bytes = File.ReadAllBytes(Write(GoldenRecords(Operation.MostLeaseMs + 1)));
-        Assert.Contains($"the max is {Operation.MostLeaseMs} ms", AssertRefused(bytes), StringComparison.Ordinal);
+        Assert.Contains($"exceeds the maximum of {Operation.MostLeaseMs} ms", AssertRefused(bytes), StringComparison.Ordinal);
     }
 
     [Fact]

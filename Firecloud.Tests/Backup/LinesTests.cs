@@ -1,4 +1,4 @@
-// LinesTests.cs - the JSON lines of export and import.
+// Tests the JSON Lines format that export writes and import reads.
 using System.Text;
 using CsCheck;
 using Firecloud.Client.Backup;
@@ -38,21 +38,21 @@ public class LinesTests
     [Theory]
     [InlineData("""{"key":"k","value":"v","version":"1.2.3.4.5"}""", null)]
     [InlineData("""{"keyBase64":"aw==","valueBase64":""}""", null)]
-    [InlineData("""{"key":"k","value":"v" """, "It is not JSON")]
+    [InlineData("""{"key":"k","value":"v" """, "The line is not valid JSON")]
     [InlineData("""["k","v"]""", "not a JSON object")]
-    [InlineData("""{"key":"k"}""", "It has no value")]
-    [InlineData("""{"value":"k"}""", "It has no key")]
+    [InlineData("""{"key":"k"}""", "The line has no value")]
+    [InlineData("""{"value":"k"}""", "The line has no key")]
     [InlineData("""{"key":"k","valeu":"v"}""", "\"valeu\" is not known")]
-    [InlineData("""{"key":"k","keyBase64":"aw==","value":"v"}""", "\"keyBase64\" is there twice")]
-    [InlineData("""{"key":"k","value":"v","expiresAtMs":"soon"}""", "\"expiresAtMs\" is no time")]
-    [InlineData("""{"key":"k","value":"v","expiresAtMs":0}""", "\"expiresAtMs\" is no time")]
+    [InlineData("""{"key":"k","keyBase64":"aw==","value":"v"}""", "\"keyBase64\" is specified more than once")]
+    [InlineData("""{"key":"k","value":"v","expiresAtMs":"soon"}""", "\"expiresAtMs\" is not a valid time")]
+    [InlineData("""{"key":"k","value":"v","expiresAtMs":0}""", "\"expiresAtMs\" is not a valid time")]
     [InlineData("""{"key":"k","value":"v","leaseMs":1}""", null)]
     [InlineData("""{"key":"k","value":"v","leaseMs":0}""", "\"leaseMs\" is not a duration")]
-    [InlineData("""{"key":"k","value":"v","leaseMs":31622400001}""", "give 1 to 31622400000 ms")]
+    [InlineData("""{"key":"k","value":"v","leaseMs":31622400001}""", "between 1 and 31622400000 ms")]
     [InlineData("""{"key":"k","value":"v","version":3}""", "\"version\" is not a version")]
     [InlineData("""{"key":"k","value":"v","version":"\ud800"}""", "\"version\" is not a version")]
-    [InlineData("""{"key":"k","value":1}""", "\"value\" is not a text")]
-    [InlineData("""{"key":"k","valueBase64":"?"}""", "\"valueBase64\" is not base64")]
+    [InlineData("""{"key":"k","value":1}""", "\"value\" is not a string")]
+    [InlineData("""{"key":"k","valueBase64":"?"}""", "\"valueBase64\" is not valid Base64")]
     [InlineData("""{"key":"\ud800","value":"v"}""", "\"key\" is not valid text")]
     public void A_line_that_can_t_be_used_is_refused_with_its_number(string line, string? why)
     {

@@ -1,5 +1,5 @@
-// RecordRoundTripTests.cs - checks, without a network, that a record keeps its attributes through backup and restore and through
-// export and import.
+// Verifies that a record keeps its attributes through backup and restore, and through export and import. The tests use no
+// network.
 using System.Collections.Concurrent;
 using System.Reflection;
 using CsCheck;

@@ -1,4 +1,4 @@
-// RestoreFencingTests.cs - fencing tokens continue to increase when data moves into a new cluster.
+// Verifies that fencing tokens continue to increase when data is restored or imported into a new cluster.
 using Firecloud.Client;
 using Firecloud.Client.Backup;
 using Firecloud.Protocol;
@@ -51,7 +51,7 @@ public sealed class RestoreFencingTests : IDisposable
             await FirecloudBackup.RestoreAsync(client, backup);
             epochs.Add((await client.PutAsync("key", "value")).Result.Ballot.Epoch);
         }
-        Assert.True(epochs[1] > epochs[0], $"The epochs are {epochs[0]} and {epochs[1]}.");
+        Assert.True(epochs[1] > epochs[0], $"The epoch of the second restore ({epochs[1]}) must be higher than that of the first ({epochs[0]}).");
     }
 
     [Fact]
@@ -102,14 +102,14 @@ public sealed class RestoreFencingTests : IDisposable
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         await FirecloudBackup.RestoreAsync(client, WriteBackup(epoch: 1));
         var restored = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
-        Assert.True(restored > Epochs.RestoreJump, $"The epoch is {restored}.");
+        Assert.True(restored > Epochs.RestoreJump, $"The restore raised the epoch only to {restored}.");
 
         using var lines = new MemoryStream();
         await FirecloudLines.ExportAsync(client, lines);
         lines.Position = 0;
         await FirecloudLines.ImportAsync(client, lines);
         var imported = (await client.GetAsync("key")).Result!.Version.Ballot.Epoch;
-        Assert.True(imported >= restored + Epochs.RestoreJump, $"The epochs are {restored} and {imported}.");
+        Assert.True(imported >= restored + Epochs.RestoreJump, $"The import raised the epoch only from {restored} to {imported}.");
     }
 
     // Acquires the lock and checks that its fencing token is higher than the given one. Each call uses a new client, so that the
@@ -118,7 +118,7 @@ public sealed class RestoreFencingTests : IDisposable
     {
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(1));
         await using var held = await client.LockAsync("lock", new LockOptions { Wait = TimeSpan.FromSeconds(20) });
-        Assert.True(string.CompareOrdinal(held.Token, above) > 0, $"The token {held.Token} is not above {above}.");
+        Assert.True(string.CompareOrdinal(held.Token, above) > 0, $"The fencing token {held.Token} is not greater than the previous token {above}.");
         return held.Token;
     }
 
@@ -131,7 +131,7 @@ public sealed class RestoreFencingTests : IDisposable
         cluster.StartNode(0);
         cluster.StartNode(1);
         await cluster.UntilAsync(1, s =>
-            s.Epoch == epoch && s.State == "recovering" && s.Why!.Contains("needs the memory", StringComparison.Ordinal)
+            s.Epoch == epoch && s.State == "recovering" && s.Why!.Contains("needs the state of other members", StringComparison.Ordinal)
         );
         await cluster.Node(1).ForceRecoveryAsync(TimeSpan.FromSeconds(5));
         for (var node = 0; node < cluster.Count; node++)

@@ -1,4 +1,3 @@
-// WriteLoad.cs - sixteen writers that put and delete; their history, with each backup as a get of every key, is checked.
 using System.Globalization;
 using System.Text;
 using Firecloud.Client;
@@ -9,7 +8,10 @@ using EntryVersion = Firecloud.Protocol.EntryVersion;
 
 namespace Firecloud.Tests.Backup;
 
-/// <summary>Writers on keys k0, k1, ….</summary>
+/// <summary>
+/// Runs 16 concurrent writers that put and delete the keys k0, k1, and so on, and checks the recorded history for
+/// linearizability. Each backup appears in the history as a read of every key.
+/// </summary>
 internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
 {
     private const int Writers = 16;
@@ -19,7 +21,9 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
 
     public long Operations => Interlocked.Read(ref _operations);
 
-    /// <summary>Runs the writers for some time before, during and after something.</summary>
+    /// <summary>
+    /// Runs the writers before, during and after the given action, and then checks the history for linearizability.
+    /// </summary>
     public async Task<CheckResult> RunAsync(Func<Task> meanwhile)
     {
         using var stop = new CancellationTokenSource();
@@ -92,7 +96,7 @@ internal sealed class WriteLoad(FirecloudClient client, int keys, int seed)
         var end = DateTime.UtcNow.AddSeconds(60);
         while (Operations < operations)
         {
-            Assert.True(DateTime.UtcNow < end, $"{Operations} operations in a minute");
+            Assert.True(DateTime.UtcNow < end, $"Only {Operations} operations completed within 60 seconds.");
             await Task.Delay(10);
         }
     }

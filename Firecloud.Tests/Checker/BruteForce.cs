@@ -1,7 +1,8 @@
-// BruteForce.cs - linearizability by trying every order: slow, and so plain that it can be trusted to judge the checker.
+// A linearizability checker that tries every order of the operations. It is slow, but simple enough to serve as the reference for
+// the real checker, with which it shares only the history types.
 //
-// Shares nothing with the checker but the history. Versions are concrete numbers here: the store holds one, may raise it at any
-// time, and every possible one is followed. Named versions are spread out so that enough unnamed ones fit between any two.
+// Versions are modelled as integers. The store may raise its version at any time, and the search follows every possible version.
+// The versions that appear in the history are spaced apart, so that enough unobserved versions fit between any two of them.
 using Firecloud.Testing.Checker;
 using Xunit;
 
@@ -9,7 +10,8 @@ namespace Firecloud.Tests.Checker;
 
 internal static class BruteForce
 {
-    private const int Gap = 12; // more than the operations of one history, so that all may write between two named versions
+    // The spacing exceeds the number of operations in a history, so that all of them can write between two observed versions.
+    private const int Gap = 12;
 
     private readonly record struct Store(string? Value, int Version);
 
@@ -100,7 +102,7 @@ internal static class BruteForce
                     return a.Number is null || a.Number == n + o.Delta ? [($"{n + o.Delta}", true)] : [];
                 default:
                     var holds = o.Kind == OperationKind.CompareAndSet ? old == o.Expected : Holds(o, s);
-                    // Without versions nobody can say what a "no" to a version means.
+                    // If versions are ignored, a compare-and-set by version may fail in any state.
                     var mayFail =
                         !holds || (o.Kind == OperationKind.CompareAndSetByVersion && top == 0 && o.ExpectedVersion != null);
                     var yes = holds && a.Applied != false;

@@ -1,5 +1,5 @@
-// BruteForceAgreementTests.cs - the checker and the search by brute force judge the same small random histories.
-// Most histories have up to three answers changed, so both verdicts occur often; the tests make sure of that.
+// Tests that the linearizability checker and a brute-force search agree on small random histories. Up to three results in each
+// history are altered, and the tests verify that both linearizable and non-linearizable histories occur often.
 using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
@@ -31,7 +31,7 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
             AssertVerdict(byVersion, history, new CheckerOptions(), seed);
             AssertVerdict(byVersion, history, new CheckerOptions { PruneByVersions = false }, seed);
             AssertVerdict(byValue, history, new CheckerOptions { UseVersions = false }, seed);
-            Assert.True(byValue || !byVersion, $"seed {seed}: versions explained what values don't");
+            Assert.True(byValue || !byVersion, $"Seed {seed}: the history is linearizable with versions but not without them.");
             if (byVersion)
                 right++;
             else
@@ -39,9 +39,9 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
             if (byValue && !byVersion)
                 onlyByVersion++;
         }
-        output.WriteLine($"seed {Seed}: {right} linearizable, {wrong} not, of these {onlyByVersion} by versions only");
-        Assert.True(right > histories / 5 && wrong > histories / 5, $"one-sided: {right} linearizable, {wrong} not");
-        Assert.True(!versions || onlyByVersion > histories / 50, $"only {onlyByVersion} errors in versions");
+        output.WriteLine($"Seed {Seed}: {right} histories are linearizable and {wrong} are not, {onlyByVersion} of them only because of versions.");
+        Assert.True(right > histories / 5 && wrong > histories / 5, $"The sample is unbalanced: {right} histories are linearizable and {wrong} are not.");
+        Assert.True(!versions || onlyByVersion > histories / 50, $"Only {onlyByVersion} histories have a violation that only versions reveal.");
     }
 
     [Fact]
@@ -59,7 +59,7 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
             foreach (var read in result.Counterexample.Where(RegisterModel.SurelyReads))
             {
                 var fewer = result.Counterexample.Except([read]).ToList();
-                Assert.True(BruteForce.IsLinearizable(fewer, true), $"seed {seed}\n{result}\nspare: {read}");
+                Assert.True(BruteForce.IsLinearizable(fewer, true), $"seed {seed}\n{result}\nThe counterexample does not need this read: {read}");
             }
         }
     }
@@ -70,7 +70,7 @@ public class BruteForceAgreementTests(ITestOutputHelper output)
         var expected = linearizable ? Verdict.Ok : Verdict.Violation;
         Assert.True(
             expected == result.Verdict,
-            $"seed {seed}, {options}: brute force says {expected}, the checker {result}\n{string.Join("\n", history)}"
+            $"Seed {seed}, {options}: brute force returned {expected}, but the checker returned {result}\n{string.Join("\n", history)}"
         );
     }
 

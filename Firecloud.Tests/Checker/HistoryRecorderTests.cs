@@ -1,4 +1,4 @@
-// HistoryRecorderTests.cs - recorded times are exact under many threads, and no call is answered twice.
+// Tests that the history recorder assigns unique, ordered timestamps under concurrency and accepts only one result per call.
 using Firecloud.Testing.Checker;
 using Xunit;
 

@@ -1,4 +1,4 @@
-// KnownHistoriesTests.cs - small histories whose verdict a person can see, each also judged by brute force.
+// Tests the linearizability checker on small hand-written histories. The brute-force checker confirms each expected verdict.
 using Firecloud.Testing.Checker;
 using Xunit;
 
@@ -25,65 +25,65 @@ public class KnownHistoriesTests
 
     private static readonly Dictionary<string, Operation[]> Good = new()
     {
-        ["nothing happened"] = [],
-        ["one after the other"] = [Put(1, 2, "a"), Get(3, 4, "a"), Put(5, 6, "b"), Get(7, 8, "b")],
-        ["a get during a put may see either"] = [Put(1, 2, "a"), Put(3, 8, "b"), Get(4, 5, "a"), Get(6, 7, "b")],
-        ["an unknown put surfaces late"] =
+        ["empty history"] = [],
+        ["sequential operations"] = [Put(1, 2, "a"), Get(3, 4, "a"), Put(5, 6, "b"), Get(7, 8, "b")],
+        ["a get concurrent with a put returns the old or the new value"] = [Put(1, 2, "a"), Put(3, 8, "b"), Get(4, 5, "a"), Get(6, 7, "b")],
+        ["a put with an unknown outcome takes effect late"] =
         [
             Put(1, 2, "a"),
             Lost(Operation.Put(1, "k", "b"), 3, 4),
             Get(5, 6, "a"),
             Get(9, 10, "b"),
         ],
-        ["an unknown put never surfaces"] = [Put(1, 2, "a"), Lost(Operation.Put(1, "k", "b"), 3), Get(5, 6, "a")],
-        ["a refused put did not happen"] = [Put(1, 2, "a"), Operation.Put(1, "k", "b").At(3, 4, Answer.Refused), Get(5, 6, "a")],
-        ["a get without an answer says nothing"] = [Put(1, 2, "a"), Lost(Operation.Get(1, "k"), 3, 4)],
-        ["two unknown increments, both counted late"] =
+        ["a put with an unknown outcome never takes effect"] = [Put(1, 2, "a"), Lost(Operation.Put(1, "k", "b"), 3), Get(5, 6, "a")],
+        ["a refused put has no effect"] = [Put(1, 2, "a"), Operation.Put(1, "k", "b").At(3, 4, Answer.Refused), Get(5, 6, "a")],
+        ["a get without a result is ignored"] = [Put(1, 2, "a"), Lost(Operation.Get(1, "k"), 3, 4)],
+        ["two increments with unknown outcomes take effect late"] =
         [
             Lost(Operation.Increment(1, "k", 1), 1),
             Lost(Operation.Increment(2, "k", 1), 2),
             Add(3, 4, 1),
             Add(5, 6, 4),
         ],
-        ["of two compare-and-sets at once one wins"] =
+        ["one of two concurrent compare-and-sets succeeds"] =
         [
             Put(1, 2, "a"),
             Cas("a", "b").At(3, 6, Answer.Swapped()),
             Cas("a", "c").At(4, 5, Answer.NotSwappedBecause("b")),
         ],
-        ["an unknown put explains a no"] =
+        ["a put with an unknown outcome explains a failed condition"] =
         [
             Put(1, 2, "a"),
             Lost(Operation.Put(1, "k", "b"), 3),
             Cas("a", "c").At(4, 5, Answer.NotSwapped()),
         ],
-        ["a retry that no longer knows the old value"] =
+        ["a retried get-and-put omits the previous value"] =
         [
             Put(1, 2, "a"),
             Operation.PutReturningOld(1, "k", "b").At(3, 4, Answer.OldNotKnown()),
             Get(5, 6, "b"),
         ],
-        ["old values chain"] =
+        ["previous values determine the order of concurrent writes"] =
         [
             Operation.PutReturningOld(1, "k", "a").At(1, 9, Answer.WithOld("b")),
             Operation.PutReturningOld(2, "k", "b").At(2, 8, Answer.WithOld(null)),
             Operation.DeleteReturningOld(3, "k").At(3, 10, Answer.WithOld("a")),
             Get(11, 12, null),
         ],
-        ["delete says whether there was a value"] =
+        ["a delete reports whether the key existed"] =
         [
             Put(1, 2, "a"),
             Operation.Delete(1, "k").At(3, 4, Answer.Deleted(true)),
             Operation.Delete(1, "k").At(5, 6, Answer.Deleted(false)),
         ],
         ["the store writes the same value under a new version"] = [Put(1, 2, "a", 1), Get(3, 4, "a", 1), Get(5, 6, "a", 3)],
-        ["a no to a version, because the store wrote the value anew"] =
+        ["a version condition fails because the store rewrote the value"] =
         [
             Put(1, 2, "a", 1),
             CasAt(1, "b").At(3, 4, Answer.NotSwappedBecause("a", V(2))),
             Get(5, 6, "a", 2),
         ],
-        ["a set at the version that a get saw"] =
+        ["a compare-and-set succeeds on the version that a get returned"] =
         [
             Put(1, 2, "a", 1),
             Get(3, 4, "a", 2),
@@ -95,20 +95,20 @@ public class KnownHistoriesTests
             Operation.CompareAndSetByVersion(1, "k", null, "a").At(1, 2, Answer.Swapped(V(1))),
             Get(3, 4, "a", 1),
         ],
-        ["versions of concurrent writes choose their order"] = [Put(1, 5, "a", 2), Put(2, 4, "b", 1), Get(6, 7, "a", 2)],
+        ["versions determine the order of concurrent writes"] = [Put(1, 5, "a", 2), Put(2, 4, "b", 1), Get(6, 7, "a", 2)],
     };
 
     private static readonly Dictionary<string, Operation[]> Bad = new()
     {
         ["a stale read"] = [Put(1, 2, "a"), Put(3, 4, "b"), Get(5, 6, "a")],
         ["a lost write"] = [Put(1, 2, "a"), Get(3, 4, null)],
-        ["a value nobody wrote"] = [Put(1, 2, "a"), Get(3, 4, "z")],
+        ["a get returns a value that was never written"] = [Put(1, 2, "a"), Get(3, 4, "z")],
         ["a read from the future"] = [Get(1, 2, "a"), Put(3, 4, "a")],
-        ["the new value, then the old one"] = [Put(1, 2, "a"), Put(3, 20, "b"), Get(4, 5, "b"), Get(6, 7, "a")],
+        ["a get returns the old value after a get returned the new value"] = [Put(1, 2, "a"), Put(3, 20, "b"), Get(4, 5, "b"), Get(6, 7, "a")],
         ["a lost update"] = [Put(1, 2, "1"), Cas("1", "2").At(3, 6, Answer.Swapped()), Cas("1", "3").At(4, 5, Answer.Swapped())],
         ["a retry applied twice"] = [Put(1, 2, "a"), Put(3, 4, "b"), Get(5, 6, "b"), Put(7, 8, "c"), Get(9, 10, "b")],
-        ["told no, though it happened"] = [Put(1, 2, "a"), Cas("a", "b").At(3, 4, Answer.NotSwapped()), Get(5, 6, "b")],
-        ["told no, then it happens"] =
+        ["a compare-and-set reports failure but takes effect"] = [Put(1, 2, "a"), Cas("a", "b").At(3, 4, Answer.NotSwapped()), Get(5, 6, "b")],
+        ["a compare-and-set reports failure but takes effect later"] =
         [
             Put(1, 2, "a"),
             Put(3, 4, "x"),
@@ -116,12 +116,12 @@ public class KnownHistoriesTests
             Put(7, 8, "a"),
             Get(9, 10, "b"),
         ],
-        ["told yes, but it did not happen"] = [Put(1, 2, "a"), Cas("a", "b").At(3, 4, Answer.Swapped()), Get(5, 6, "a")],
-        ["a no that names a wrong value"] = [Put(1, 2, "a"), Cas("x", "b").At(3, 4, Answer.NotSwappedBecause("y"))],
-        ["an increment lost"] = [Add(1, 4, 1), Add(2, 3, 1)],
+        ["a compare-and-set reports success but has no effect"] = [Put(1, 2, "a"), Cas("a", "b").At(3, 4, Answer.Swapped()), Get(5, 6, "a")],
+        ["a failed compare-and-set returns a wrong current value"] = [Put(1, 2, "a"), Cas("x", "b").At(3, 4, Answer.NotSwappedBecause("y"))],
+        ["a lost increment"] = [Add(1, 4, 1), Add(2, 3, 1)],
         ["an increment counted twice"] = [Add(1, 2, 1), Add(3, 4, 3)],
-        ["an unknown increment counted twice"] = [Lost(Operation.Increment(1, "k", 1), 1), Add(3, 4, 3)],
-        ["an unknown put surfaces twice"] =
+        ["an increment with an unknown outcome is applied twice"] = [Lost(Operation.Increment(1, "k", 1), 1), Add(3, 4, 3)],
+        ["a put with an unknown outcome takes effect twice"] =
         [
             Put(1, 2, "a"),
             Lost(Operation.Put(1, "k", "b"), 3),
@@ -130,16 +130,16 @@ public class KnownHistoriesTests
             Get(9, 10, "c"),
             Get(11, 12, "b"),
         ],
-        ["an unknown put surfaces, then is gone"] =
+        ["a put with an unknown outcome takes effect and is then undone"] =
         [
             Put(1, 2, "a"),
             Lost(Operation.Put(1, "k", "b"), 3),
             Get(5, 6, "b"),
             Get(7, 8, "a"),
         ],
-        ["an unknown put surfaces before it was called"] = [Put(1, 2, "a"), Get(3, 4, "b"), Lost(Operation.Put(1, "k", "b"), 5)],
-        ["a refused put happened"] = [Put(1, 2, "a"), Operation.Put(1, "k", "b").At(3, 4, Answer.Refused), Get(5, 6, "b")],
-        ["a deleted value comes back"] =
+        ["a put with an unknown outcome takes effect before its call"] = [Put(1, 2, "a"), Get(3, 4, "b"), Lost(Operation.Put(1, "k", "b"), 5)],
+        ["a refused put takes effect"] = [Put(1, 2, "a"), Operation.Put(1, "k", "b").At(3, 4, Answer.Refused), Get(5, 6, "b")],
+        ["a deleted value reappears"] =
         [
             Put(1, 2, "a"),
             Operation.Delete(1, "k").At(3, 4, Answer.Written()),
@@ -147,47 +147,47 @@ public class KnownHistoriesTests
             Get(7, 8, "a"),
         ],
         ["a wrong old value"] = [Put(1, 2, "a"), Operation.PutReturningOld(1, "k", "b").At(3, 4, Answer.WithOld(null))],
-        ["two deletes of one value"] =
+        ["two deletes both report removing the same value"] =
         [
             Put(1, 2, "a"),
             Operation.Delete(1, "k").At(3, 6, Answer.Deleted(true)),
             Operation.Delete(1, "k").At(4, 5, Answer.Deleted(true)),
         ],
-        ["a forgotten old value does not excuse a lost write"] =
+        ["a get-and-put that omits the previous value is lost"] =
         [
             Put(1, 2, "a"),
             Operation.PutReturningOld(1, "k", "b").At(3, 4, Answer.OldNotKnown()),
             Get(5, 6, "a"),
         ],
-        ["a counter that is no number"] = [Put(1, 2, "a"), Add(3, 4, 1)],
-        ["set if absent, though present, by version"] =
+        ["an increment succeeds on a non-numeric value"] = [Put(1, 2, "a"), Add(3, 4, 1)],
+        ["set if absent, by version, succeeds on an existing key"] =
         [
             Put(1, 2, "a"),
             Operation.CompareAndSetByVersion(1, "k", null, "b").At(3, 4, Answer.Swapped()),
         ],
     };
 
-    // Values alone explain these.
+    // These histories are linearizable if only values are compared, but their versions reveal a violation.
     private static readonly Dictionary<string, Operation[]> BadByVersion = new()
     {
-        ["the same value, of an older version"] = [Put(1, 2, "a", 1), Put(3, 4, "b", 2), Put(5, 6, "a", 3), Get(7, 8, "a", 1)],
-        ["one version for two writes"] = [Put(1, 3, "a", 1), Put(2, 4, "b", 1)],
-        ["a later write under a lower version"] = [Put(1, 2, "a", 2), Put(3, 4, "b", 1)],
-        ["versions of gets go back"] = [Put(1, 2, "a", 1), Get(3, 4, "a", 5), Get(6, 7, "a", 4)],
-        ["one version, a write between"] =
+        ["a get returns the current value with a stale version"] = [Put(1, 2, "a", 1), Put(3, 4, "b", 2), Put(5, 6, "a", 3), Get(7, 8, "a", 1)],
+        ["two writes have the same version"] = [Put(1, 3, "a", 1), Put(2, 4, "b", 1)],
+        ["a later write has a lower version"] = [Put(1, 2, "a", 2), Put(3, 4, "b", 1)],
+        ["a later get returns a lower version"] = [Put(1, 2, "a", 1), Get(3, 4, "a", 5), Get(6, 7, "a", 4)],
+        ["two gets return different values with the same version"] =
         [
             Put(1, 2, "a", 1),
             Get(3, 4, "a", 2),
             Lost(Operation.Put(1, "k", "b"), 5),
             Get(6, 7, "b", 2),
         ],
-        ["a set at a version that had been overwritten by the same value"] =
+        ["a compare-and-set succeeds on a stale version of the same value"] =
         [
             Put(1, 2, "a", 1),
             Put(3, 4, "a", 2),
             CasAt(1, "b").At(5, 6, Answer.Swapped(V(3))),
         ],
-        ["a no that names the expected version"] =
+        ["a failed compare-and-set returns the expected version"] =
         [
             Put(1, 2, "a", 1),
             CasAt(1, "b").At(3, 4, Answer.NotSwappedBecause("a", V(1))),

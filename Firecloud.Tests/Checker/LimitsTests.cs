@@ -1,4 +1,4 @@
-// LimitsTests.cs - what the checker says when a history is too hard, and that many lost answers are not too hard.
+// Tests the linearizability checker's step and time limits, and its ability to check histories with many unknown outcomes.
 using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
@@ -54,12 +54,15 @@ public class LimitsTests(ITestOutputHelper output)
             ).Run();
             var lost = history.Count(o => o.Answer.Outcome == Outcome.Unknown && o.Kind != OperationKind.Get);
             var result = LinearizabilityChecker.Check(history);
-            output.WriteLine($"seed {seed}: {lost} lost answers; {result}");
+            output.WriteLine($"seed {seed}: {lost} writes with an unknown outcome; {result}");
             Assert.True(result.IsOk, $"seed {seed}: {result}");
         }
     }
 
-    /// <summary>Increments by different powers of two whose answers are lost: every sum is possible but one.</summary>
+    /// <summary>
+    /// Creates a history that is expensive to check. Increments by distinct powers of two have unknown outcomes, and a get
+    /// returns a value that no subset of them can produce.
+    /// </summary>
     private static List<Operation> Hard()
     {
         var history = new List<Operation>();

@@ -1,8 +1,8 @@
-// RegisterSimulation.cs - makes histories of any size that are linearizable by construction, or with one kind of planted bug.
+// Generates histories of any size that are linearizable by construction, or that contain one kind of injected bug.
 //
-// Clients call, take effect and return in random order on one atomic map; each effect happens at one moment between its call
-// and its return, so what is recorded is linearizable whatever the order. Lost answers take effect now, later or never.
-// All randomness comes from the seed.
+// Simulated clients operate on one atomic map in random order. Each operation takes effect at one instant between its call and
+// its return, so the history is linearizable. An operation with an unknown outcome takes effect immediately, later or never. The
+// seed determines all random choices.
 using Firecloud.Testing.Checker;
 
 namespace Firecloud.Tests.Checker;
@@ -35,7 +35,10 @@ internal sealed record SimulationOptions(int Seed)
     public double UnknownRate { get; init; } = 0.02;
     public bool Versions { get; init; }
 
-    /// <summary>Few values, all kinds on every key; else every value is written once and counters are apart.</summary>
+    /// <summary>
+    /// True to use a few repeating values and every operation kind on every key. False to write unique values and keep counters
+    /// in separate keys.
+    /// </summary>
     public bool FewValues { get; init; }
     public PlantedBug Bug { get; init; }
     public double BugRate { get; init; } = 0.05;
@@ -46,10 +49,11 @@ internal sealed class RegisterSimulation(SimulationOptions options)
     private sealed class Cell
     {
         public string? Value;
-        public string? Before; // the value before the last write
+        public string? Before; // The value before the last write.
         public ulong Version;
-        public long SeenAt; // when the first get returned Value; Never if none has
-        public Session? Writer; // who wrote Value, while it has not returned
+        // The time at which a get first returned the current value, or Operation.Never if no get has returned it.
+        public long SeenAt;
+        public Session? Writer; // The session that wrote the current value, or null after that write has returned.
     }
 
     private sealed class Session
@@ -82,7 +86,8 @@ internal sealed class RegisterSimulation(SimulationOptions options)
                 _late.RemoveAt(i);
             }
             if (_random.Next(50) == 0)
-                CellOf(KeyName(_random.Next(options.Keys))).Version++; // the store writes the value anew
+                // This simulates the store rewriting the same value under a new version.
+                CellOf(KeyName(_random.Next(options.Keys))).Version++;
         }
         return _recorder.ToHistory();
     }
@@ -190,7 +195,10 @@ internal sealed class RegisterSimulation(SimulationOptions options)
         }
     }
 
-    /// <summary>Takes effect; the answer is for <paramref name="by"/>, null if nobody is told.</summary>
+    /// <summary>
+    /// Applies an operation and returns its result. <paramref name="by"/> is the session that receives the result, or null if the
+    /// result is discarded.
+    /// </summary>
     private Answer Apply(Operation o, Session? by)
     {
         var cell = CellOf(o.Key);

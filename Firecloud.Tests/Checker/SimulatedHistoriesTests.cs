@@ -1,4 +1,4 @@
-// SimulatedHistoriesTests.cs - histories of realistic size: correct ones are accepted quickly, every planted bug is found.
+// Tests that the linearizability checker accepts correct histories of realistic size quickly and detects every injected bug.
 using Firecloud.Testing.Checker;
 using Xunit;
 using Xunit.Abstractions;
@@ -33,7 +33,8 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
             {
                 var result = LinearizabilityChecker.Check(history, rules);
                 Assert.True(result.IsOk, $"seed {seed}, {rules}\n{result}");
-                // It tries each operation some few times at most. A search that goes astray tries millions.
+                // An efficient search tries each operation only a few times, whereas a search with poor pruning takes millions of
+                // steps.
                 Assert.InRange(result.Steps, history.Count, 20 * history.Count);
             }
         }
@@ -65,7 +66,7 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
         for (var seed = 1; seed <= 5; seed++)
         {
             var needsVersions = bug is PlantedBug.VersionReused or PlantedBug.OldVersion;
-            // Rare occasions need a high rate to be taken at all.
+            // These bugs can occur only in rare situations, so they need a higher injection rate.
             var rare = bug is PlantedBug.UnknownTwice or PlantedBug.RefusedHappened or PlantedBug.NewThenOld;
             var simulation = new RegisterSimulation(
                 new SimulationOptions(seed)
@@ -79,9 +80,9 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
                 }
             );
             var history = simulation.Run();
-            Assert.True(simulation.BugsPlanted > 0, $"seed {seed}: no bug was planted");
+            Assert.True(simulation.BugsPlanted > 0, $"Seed {seed} injected no bug.");
             var result = LinearizabilityChecker.Check(history);
-            Assert.True(result.Verdict == Verdict.Violation, $"{bug}, seed {seed}, {simulation.BugsPlanted} planted: {result}");
+            Assert.True(result.Verdict == Verdict.Violation, $"{bug} was injected {simulation.BugsPlanted} times with seed {seed}, but the result is: {result}");
             Assert.Equal(Verdict.Violation, LinearizabilityChecker.Check(result.Counterexample).Verdict);
             Assert.True(result.Counterexample.Count < history.Count(o => o.Key == result.Key), result.Text);
             sizes.Add(result.Counterexample.Count);
@@ -89,7 +90,8 @@ public class SimulatedHistoriesTests(ITestOutputHelper output)
                 output.WriteLine(result.Text);
         }
         output.WriteLine($"{bug}: counterexamples of {string.Join(", ", sizes.Order())} operations");
-        // Not all are short: where a key was found absent, every delete before can be the reason.
+        // Only the median size is checked. A counterexample with a read of an absent key can be long, because any earlier delete
+        // could explain that read.
         Assert.True(sizes.Order().ElementAt(2) <= 30, $"{bug}: {string.Join(", ", sizes)}");
     }
 

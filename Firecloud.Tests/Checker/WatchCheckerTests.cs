@@ -5,7 +5,7 @@ namespace Firecloud.Tests.Checker;
 
 public sealed class WatchCheckerTests
 {
-    // k is 1, then 2, then absent; 3 was refused. In the end only m is there.
+    // Key k is set to 1, set to 2 and deleted, and the write of 3 is refused. Only key m exists at the end.
     private static readonly Operation[] History =
     [
         Operation.Put(0, "k", "1").At(10, 20, Answer.Written(HistoryVersion.Of(1))),

@@ -6,15 +6,15 @@ namespace Firecloud.Tests.Client;
 
 public class AnswerPrintingTests
 {
-    // The result of a refused operation throws when it is asked for; a log line does not ask.
+    // Reading the value of a refused or unknown result throws, so ToString must not read the value.
     [Fact]
     public void Every_kind_of_answer_can_be_printed()
     {
         Assert.Equal("Done { Value = 3 }", new Done<int>(3).ToString());
         Assert.Equal(
-            "Refused { Reason = Busy, Message = Later., VotesReachable = 0, VotesNeeded = 0 }",
-            new Refused<int>(RefusalReason.Busy, "Later.", 0, 0).ToString()
+            "Refused { Reason = Busy, Message = Retry later., VotesReachable = 0, VotesNeeded = 0 }",
+            new Refused<int>(RefusalReason.Busy, "Retry later.", 0, 0).ToString()
         );
-        Assert.Equal("Unknown { Message = Perhaps. }", new Unknown<int>("Perhaps.").ToString());
+        Assert.Equal("Unknown { Message = No response. }", new Unknown<int>("No response.").ToString());
     }
 }

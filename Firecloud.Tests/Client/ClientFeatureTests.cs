@@ -1,4 +1,4 @@
-// ClientFeatureTests.cs - what the client builds from single operations: expiry, updates, batches, scans, JSON.
+// Tests the client features that are built on single operations: expiration, updates, batches, scans, JSON values and telemetry.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Diagnostics.Metrics;
@@ -30,7 +30,7 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
         Assert.Null((await _client.GetAsync("expiry")).Result!.ExpiresAt);
         Assert.True((await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.Zero))).Result);
         Assert.Null((await _client.GetAsync("expiry")).Result);
-        Assert.False((await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3)))).Result, "there is nothing");
+        Assert.False((await _client.ExpireAsync("expiry", Expiry.After(TimeSpan.FromHours(3)))).Result, "ExpireAsync must return false for a key that does not exist.");
     }
 
     [Fact]
@@ -191,7 +191,8 @@ public sealed partial class ClientFeatureTests(ClientFixture fixture) : IClassFi
             await _client.PutAsync("trace", "v");
             Assert.Same(caller, Activity.Current);
             var client = Assert.Single(seen, a => a.ParentSpanId == caller.SpanId);
-            // Whoever was asked first may have named another, or passed it on.
+            // The first node that received the request may have redirected or forwarded the request, so there can be several
+            // spans.
             var answers = seen.Where(a => a.ParentSpanId == client.SpanId);
             var owner = answers.First(a => a.GetTagItem("db.response.status_code") is "Done");
             Assert.Equal((ClientTelemetry.Name, NodeTelemetry.Name), (client.Source.Name, owner.Source.Name));

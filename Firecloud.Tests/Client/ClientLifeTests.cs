@@ -1,4 +1,4 @@
-// ClientLifeTests.cs - connecting, deadlines, cancelling, closing, and nodes that go away.
+// Tests the client lifecycle: connecting, deadlines, cancellation, disposal and node failures.
 using System.Diagnostics;
 using System.Net;
 using System.Net.Sockets;
@@ -30,7 +30,7 @@ public sealed class ClientLifeTests
     public async Task No_address_at_all_is_refused()
     {
         var e = await Assert.ThrowsAsync<ArgumentException>(() => FirecloudClient.ConnectAsync());
-        Assert.Contains("give at least one as host:port", e.Message, StringComparison.Ordinal);
+        Assert.Contains("Specify at least one address as host:port", e.Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -45,7 +45,7 @@ public sealed class ClientLifeTests
                 new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromMilliseconds(400) }
             )
         );
-        Assert.Contains($"None of {address} answered within 400 ms", e.Message, StringComparison.Ordinal);
+        Assert.Contains($"None of the nodes {address} responded within 400 ms", e.Message, StringComparison.Ordinal);
         Assert.InRange(clock.ElapsedMilliseconds, 400, 5000);
         using var stop = new CancellationTokenSource(200);
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() =>
@@ -66,7 +66,7 @@ public sealed class ClientLifeTests
         await system.Terminate();
         var end = Stopwatch.StartNew();
         while (await client.PutAsync("k", "v") is not Refused<EntryVersion> { Reason: RefusalReason.NotReady })
-            Assert.True(end.Elapsed < TimeSpan.FromSeconds(10), "The client goes on without its system.");
+            Assert.True(end.Elapsed < TimeSpan.FromSeconds(10), "The client still accepts operations after its ActorSystem terminated.");
     }
 
     [Fact]
@@ -98,7 +98,7 @@ public sealed class ClientLifeTests
                 await client.PutAsync("k", "v", timeout: TimeSpan.FromMilliseconds(300))
             );
             Assert.Equal(RefusalReason.TimedOut, late.Reason);
-            Assert.Contains($"None of {address} answered within 300 ms", late.Message, StringComparison.Ordinal);
+            Assert.Contains($"None of the nodes {address} responded within 300 ms", late.Message, StringComparison.Ordinal);
             Assert.InRange(clock.ElapsedMilliseconds, 280, 3000);
 
             using var stop = new CancellationTokenSource();
@@ -141,7 +141,7 @@ public sealed class ClientLifeTests
             await cluster.UntilAsync(node, s => !s.Serving);
         var clock = Stopwatch.StartNew();
         var refused = Assert.IsType<Refused<EntryVersion>>(await client.PutAsync("k", "w", timeout: TimeSpan.FromSeconds(30)));
-        Assert.True(clock.ElapsedMilliseconds < 3000, $"{clock.ElapsedMilliseconds} ms");
+        Assert.True(clock.ElapsedMilliseconds < 3000, $"The write was refused only after {clock.ElapsedMilliseconds} ms.");
         Assert.Equal((RefusalReason.NoQuorum, 3), (refused.Reason, refused.VotesNeeded));
         await cluster.CutAsync([0], [1, 2, 3], heal: true);
         await cluster.CutAsync([1], [2, 3], heal: true);

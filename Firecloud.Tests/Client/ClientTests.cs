@@ -1,4 +1,4 @@
-// ClientTests.cs - the client library against four real nodes that stay up: operations, limits, answers.
+// Tests the operations, size limits and results of the client library against a four-node cluster without failures.
 using System.Globalization;
 using System.Text;
 using Firecloud.Client;
@@ -7,7 +7,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-/// <summary>One cluster, a client over UDP that was told of one node, and one inside a node's process.</summary>
+/// <summary>
+/// Provides a shared cluster with two clients: a remote client that connects over UDP through one seed node, and a client that is
+/// embedded in a node.
+/// </summary>
 public sealed class ClientFixture : IAsyncLifetime
 {
     internal InProcessCluster Cluster { get; private set; } = null!;
@@ -103,7 +106,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         var swapped = (await client.CompareAndSetAsync(_key, created.Version, "c")).Result;
         Assert.True(swapped.Swapped && swapped.Version > created.Version);
         Assert.False((await client.CompareAndSetAsync(_key, created.Version, "d")).Result.Swapped);
-        // Deleted and written again the key never has an old version.
+        // A key that is deleted and written again never reuses an earlier version.
         Assert.True((await client.CompareAndSetAsync(_key, swapped.Version, null)).Result.Swapped);
         Assert.Null((await client.GetAsync(_key)).Result);
         await client.PutAsync(_key, "c");
@@ -132,7 +135,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         await fixture.Local.PutAsync(_key, "x");
         var refused = Assert.IsType<Refused<long>>(await fixture.Remote.IncrementAsync(_key));
         Assert.Equal(RefusalReason.BadRequest, refused.Reason);
-        Assert.Contains("not a whole number", refused.Message, StringComparison.Ordinal);
+        Assert.Contains("not a 64-bit integer", refused.Message, StringComparison.Ordinal);
         await fixture.Local.PutAsync(_key, long.MaxValue.ToString(CultureInfo.InvariantCulture));
         Assert.IsType<Refused<long>>(await fixture.Remote.IncrementAsync(_key));
         Assert.Equal(long.MaxValue - 1, (await fixture.Remote.IncrementAsync(_key, -1)).Result);
@@ -150,7 +153,7 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
         var refused = Assert.IsType<Refused<EntryVersion>>(await Client(remote).PutAsync(_key, new byte[(1 << 20) + 1]));
         Assert.Equal(RefusalReason.BadRequest, refused.Reason);
         Assert.Contains(
-            "1048577 bytes; at most 1048576 are allowed (firecloud.limits.value)",
+            "1048577 bytes, but the limit is 1048576 (firecloud.limits.value)",
             refused.Message,
             StringComparison.Ordinal
         );
@@ -166,9 +169,9 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     public async Task Keys_outside_the_limits_are_refused_with_them(bool remote)
     {
         Assert.True((await Client(remote).PutAsync(new string('k', 100), "v")).IsDone);
-        await RefusedAsync(new string('k', 101), "101 bytes; at most 100 are allowed (firecloud.limits.key)");
+        await RefusedAsync(new string('k', 101), "101 bytes, but the limit is 100 (firecloud.limits.key)");
         await RefusedAsync("", "The key is empty");
-        await RefusedAsync("\0firecloud\0mine", "Firecloud's own");
+        await RefusedAsync("\0firecloud\0mine", "reserved for internal use");
 
         async Task RefusedAsync(string key, string message)
         {
@@ -223,11 +226,11 @@ public sealed class ClientTests(ClientFixture fixture) : IClassFixture<ClientFix
     [Fact]
     public void Results_of_what_was_not_done_throw_and_say_whether_it_may_have_happened()
     {
-        Answer<int> refused = new Refused<int>(RefusalReason.Busy, "Too much.", 0, 0);
-        Answer<int> unknown = new Unknown<int>("Perhaps.");
+        Answer<int> refused = new Refused<int>(RefusalReason.Busy, "The node is overloaded.", 0, 0);
+        Answer<int> unknown = new Unknown<int>("No response.");
         Assert.Equal((7, true, false, false), (new Done<int>(7).Result, new Done<int>(7).IsDone, refused.IsDone, unknown.IsDone));
         Assert.False(Assert.Throws<FirecloudException>(() => refused.Result).MayHaveHappened);
         var e = Assert.Throws<FirecloudException>(() => unknown.Result);
-        Assert.Equal((true, "Perhaps."), (e.MayHaveHappened, e.Message));
+        Assert.Equal((true, "No response."), (e.MayHaveHappened, e.Message));
     }
 }

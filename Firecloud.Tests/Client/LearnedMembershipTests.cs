@@ -1,4 +1,4 @@
-// LearnedMembershipTests.cs - client features use the members that the client has learned, and report a stalled watch.
+// Verifies that client features use the members that the client has discovered, and that the client reports stalled watches.
 using System.Diagnostics;
 using Firecloud.Client;
 using Firecloud.Client.Backup;
@@ -65,10 +65,10 @@ public sealed class LearnedMembershipTests
             Enumerable.Range(0, 513).Select(i => client.WatchAsync($"{i}:", changes, stop.Token).CountAsync(stop.Token).AsTask())
         );
         var message = await logged.Task.WaitAsync(Timeout);
-        Assert.True(message.Contains("has 512 different keys and prefixes", StringComparison.Ordinal), message);
+        Assert.True(message.Contains("has 512 distinct watched keys and prefixes", StringComparison.Ordinal), message);
         var (status, description) = await CheckAsync(services);
         Assert.Equal(HealthStatus.Degraded, status);
-        Assert.Contains("has 512 different keys and prefixes", description, StringComparison.Ordinal);
+        Assert.Contains("has 512 distinct watched keys and prefixes", description, StringComparison.Ordinal);
         await UntilAsync(async () =>
             (await CheckAsync(services)).Description.Contains("'unreachable:'", StringComparison.Ordinal)
         );

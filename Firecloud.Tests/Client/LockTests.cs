@@ -1,4 +1,4 @@
-// LockTests.cs - locks of the client: one holder at a time, tokens that grow, and a holder that knows first when it has lost one.
+// Tests the distributed locks of the client: mutual exclusion, increasing fencing tokens, and timely notification of a lost lock.
 using System.Diagnostics;
 using Firecloud.Client;
 using Xunit;
@@ -48,7 +48,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         Assert.True(held.IsHeld);
         await held.DisposeAsync();
         Assert.False(held.IsHeld);
-        Assert.False(held.Lost.IsCancellationRequested, "given back is not lost");
+        Assert.False(held.Lost.IsCancellationRequested, "Releasing a lock must not signal the Lost token.");
         await using var next = (await fixture.Local.TryLockAsync("renewed", Once)).Result;
         Assert.NotNull(next);
     }
@@ -74,7 +74,8 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         await using var kept = await client.LockAsync($"{isLocal}", hour);
         await using var replaced = await client.LockAsync($"{isLocal} replaced", hour);
         await using var deleted = await client.LockAsync($"{isLocal} deleted", hour);
-        await _client.DeleteAsync($"{isLocal} deleted"); // as a rule before its watch has begun
+        // This delete usually completes before the lock has started to watch its key.
+        await _client.DeleteAsync($"{isLocal} deleted");
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), deleted.Lost));
         await _client.PutAsync($"{isLocal} replaced", "another");
         await Assert.ThrowsAsync<TaskCanceledException>(() => Task.Delay(TimeSpan.FromSeconds(20), replaced.Lost));
@@ -88,7 +89,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         await using var client = await FirecloudClient.ConnectAsync(cluster.NameOf(0));
         for (var i = 0; i < 3; i++)
         {
-            var held = await client.LockAsync($"cut off {i}", new LockOptions { Lease = TimeSpan.FromSeconds(1) });
+            var held = await client.LockAsync($"disconnected {i}", new LockOptions { Lease = TimeSpan.FromSeconds(1) });
             var clock = Stopwatch.StartNew();
             await cluster.CrashAsync(0);
             var ended = new TaskCompletionSource();
@@ -113,11 +114,11 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
         await cluster.CrashAsync(0);
         var waiting = client.LockAsync("outage");
         await Task.Delay(1000);
-        Assert.False(waiting.IsCompleted, "it waits");
+        Assert.False(waiting.IsCompleted, "LockAsync must keep waiting while the node is down.");
         cluster.StartNode(0);
         await using (await waiting)
         {
-            // Whenever it is cancelled, the lock is either returned or free.
+            // LockAsync succeeded after the outage, and the lock is released immediately.
         }
         for (var i = 0; i < 30; i++)
         {
@@ -128,7 +129,7 @@ public sealed class LockTests(ClientFixture fixture) : IClassFixture<ClientFixtu
             }
             catch (OperationCanceledException)
             {
-                // Not had.
+                // The call was cancelled before it returned the lock, so the lock must be free afterwards.
             }
         }
         await using var free = await client.LockAsync("cancelled", new LockOptions { Wait = TimeSpan.FromSeconds(20) });

@@ -6,7 +6,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Client;
 
-/// <summary>The client reports Refused only for operations that had no effect and never will.</summary>
+/// <summary>
+/// Verifies that the client returns Refused only for operations that were not applied and can never be applied.
+/// </summary>
 public sealed class RefusalTests : IAsyncLifetime
 {
     private readonly ScriptedNode _node = new();
@@ -85,7 +87,7 @@ public sealed class RefusalTests : IAsyncLifetime
     }
 }
 
-/// <summary>Closes a client while writes are in flight to real nodes.</summary>
+/// <summary>Tests the shutdown of a client while its writes to a running cluster are in flight.</summary>
 public sealed class ShutdownUnderLoadTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private const int Callers = 64;

@@ -8,7 +8,9 @@ using Microsoft.Extensions.Time.Testing;
 
 namespace Firecloud.Tests.Client;
 
-/// <summary>An embedded node whose responses the test writes by hand, and a client with a fake clock.</summary>
+/// <summary>
+/// A fake embedded node whose responses are supplied by the test, together with a client that uses a fake clock.
+/// </summary>
 internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
 {
     public static readonly TimeSpan Timeout = TimeSpan.FromSeconds(5);
@@ -58,7 +60,7 @@ internal sealed class ScriptedNode : ILocalGateway, IAsyncDisposable
             Value = current is null ? null : Make.Bytes(current),
         };
 
-    /// <summary>Waits for the next request of the client.</summary>
+    /// <summary>Waits for the next request from the client.</summary>
     public Task<PendingRequest> NextAsync() => _requests.Reader.ReadAsync().AsTask().WaitAsync(Timeout);
 
     /// <summary>Completes the next request after a delay on the fake clock, and returns its operation.</summary>

@@ -1,4 +1,4 @@
-// WatchTests.cs - watching keys through the client: every change or a gap, whoever fails.
+// Tests watches through the client. A watcher must receive every change or a gap event, even if nodes fail.
 using System.Collections.Concurrent;
 using Firecloud.Client;
 using Xunit;
@@ -16,7 +16,7 @@ public sealed class WatchTests
         await client.PutAsync("b/1", "other");
         await using var watch = client.WatchAsync("a/").GetAsyncEnumerator();
         Assert.Equal("Set a/1 one", await NextAsync(watch));
-        Assert.Equal("Current", await NextAsync(watch));
+        Assert.Equal("CaughtUp", await NextAsync(watch));
         await client.PutAsync("a/2", "two");
         Assert.Equal("Set a/2 two", await NextAsync(watch));
         await client.PutAsync("b/1", "not watched");
@@ -41,8 +41,9 @@ public sealed class WatchTests
         await using var ending = client.WatchKeyAsync("a").GetAsyncEnumerator(stop.Token);
         await using var staying = client.WatchKeyAsync("a").GetAsyncEnumerator();
         foreach (var watch in new[] { ending, staying })
-            Assert.Equal(("Set a one", "Current"), (await NextAsync(watch), await NextAsync(watch)));
-        var (ended, next) = (NextAsync(ending), NextAsync(staying)); // both wait for the answer to one question
+            Assert.Equal(("Set a one", "CaughtUp"), (await NextAsync(watch), await NextAsync(watch)));
+        // Both watches wait for the response to one shared request.
+        var (ended, next) = (NextAsync(ending), NextAsync(staying));
         await stop.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => ended);
         await client.PutAsync("ab", "again");
@@ -52,7 +53,7 @@ public sealed class WatchTests
         await Assert.ThrowsAsync<ArgumentException>(() => client.WatchKeyAsync(new byte[1025]).FirstAsync().AsTask());
         var local = FirecloudClient.For(cluster.System(0));
         await using var closed = local.WatchKeyAsync("a").GetAsyncEnumerator();
-        Assert.Equal("Current", await NextAsync(closed));
+        Assert.Equal("CaughtUp", await NextAsync(closed));
         await local.DisposeAsync();
         await Assert.ThrowsAsync<FirecloudException>(() => NextAsync(closed));
     }
@@ -114,7 +115,7 @@ public sealed class WatchTests
             if (round != 1)
                 continue;
             cluster.StartNode(0);
-            // It has lost its memory: the next one may only go once that is whole again.
+            // The restarted node has lost its state. It must finish recovering before the test can crash the next node.
             await cluster.UntilAsync(0, s => s.State == "voting" && s.Members.All(m => m is { Reachable: true, Voting: true }));
         }
         foreach (var watcher in watchers)
@@ -131,7 +132,7 @@ public sealed class WatchTests
         return $"{told.Kind} {told.Key} {told.Entry?.Text}".TrimEnd();
     }
 
-    /// <summary>What one watcher knows.</summary>
+    /// <summary>Maintains a local copy of the watched keys from the events of one watch.</summary>
     private sealed class Known
     {
         private readonly ConcurrentDictionary<string, Entry> _entries = new();
@@ -153,7 +154,7 @@ public sealed class WatchTests
                 Assert.False(_watching.IsFaulted, $"{_watching.Exception}");
                 Assert.True(
                     DateTime.UtcNow < end,
-                    $"{missing.Length} are not known, like {missing[0]}: {_entries.GetValueOrDefault(missing[0].Key)?.Text}"
+                    $"The watcher is missing {missing.Length} writes. For example, {missing[0]} was written, but the watcher has '{_entries.GetValueOrDefault(missing[0].Key)?.Text}'."
                 );
             }
         }
@@ -166,7 +167,7 @@ public sealed class WatchTests
                 {
                     case WatchEventKind.Set:
                         if (_entries.TryGetValue(told.Key.Text, out var before))
-                            Assert.True(before.Version <= told.Entry!.Version, $"{told.Key} goes back.");
+                            Assert.True(before.Version <= told.Entry!.Version, $"The watch reported an older version of {told.Key} after a newer version.");
                         _entries[told.Key.Text] = told.Entry!;
                         break;
                     case WatchEventKind.Deleted:

@@ -4,12 +4,12 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Cluster;
 
-/// <summary>What a put leaves for the garbage collectors of all nodes and of its client, together.</summary>
+/// <summary>Tests the total number of bytes that one put allocates on all nodes and in the client.</summary>
 [Collection("Exclusive")]
 public sealed class AllocationBudgetTests(ITestOutputHelper output)
 {
     private const int Callers = 64;
-    private const int Puts = 300; // of each caller
+    private const int Puts = 300;
     private const long BudgetBytes = 4096;
 
     [Fact]
@@ -17,7 +17,7 @@ public sealed class AllocationBudgetTests(ITestOutputHelper output)
     {
         await using var cluster = await InProcessCluster.StartAsync();
         await using var client = await FirecloudClient.ConnectAsync([.. Enumerable.Range(0, 4).Select(cluster.NameOf)]);
-        // Records are largest once they remember all the writers that they can.
+        // The warm-up fills the deduplication list of every record, so that the records have their maximum size.
         for (var i = 0; i < Firecloud.Protocol.Record.WritersKept; i++)
             await PutAsync(client);
         var least = long.MaxValue;

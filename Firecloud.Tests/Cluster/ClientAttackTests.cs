@@ -1,5 +1,5 @@
-// ClientAttackTests.cs - in whose name a peer may speak, and what it may make a node look up: each attack on real nodes, by who
-// has the clients' secret and by who has the members'.
+// Tests that a peer cannot impersonate another sender or make a node load a type. The attacks run against real nodes, with a
+// client secret and with the members' secret.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Serialization;
@@ -21,7 +21,7 @@ public sealed class ClientAttackTests
         $"akka.remote.firecloud-udp.secrets = [\"{TestSecrets.Members}\"]\n"
         + $"akka.remote.firecloud-udp.client-secrets = [\"{TestSecrets.Clients}\", {{ name = billing, secret = \"{TestSecrets.Other}\" }}]\n";
 
-    // A question whose answer would go to a third one; and the question of a gateway in another's name.
+    // A forged sender could redirect a response to a third party, or submit requests as the gateway of another node.
     [Theory]
     [InlineData(TestSecrets.Clients, "clients")]
     [InlineData(TestSecrets.Other, "clients")]
@@ -40,20 +40,22 @@ public sealed class ClientAttackTests
         string[] names =
         [
             $"{victim.Address}/user/recorder",
-            $"akka.udp://firecloud@127.0.0.1:{cluster.Ports[1]}/user/firecloud/coordinator", // a member's gateway
-            $"{attacker.Address}1/user/recorder", // begins like its own
+            // This address impersonates the gateway of a member.
+            $"akka.udp://firecloud@127.0.0.1:{cluster.Ports[1]}/user/firecloud/coordinator",
+            $"{attacker.Address}1/user/recorder", // The attacker's real address is a prefix of this address.
         ];
         foreach (var name in names)
             target.Tell(question, ((ExtendedActorSystem)attacker.System).Provider.ResolveActorRef(name));
         await UdpSystem.Until(
             () => UdpTransport.StatisticsOf(cluster.System(0)).Result!.MessagesRefused >= refused + names.Length,
-            "they are refused"
+            "the node rejects the forged messages"
         );
-        Assert.Equal(MessageKind.StatusReply, Codec.KindOf((await Ask(target, question)).Bytes.Span)); // it comes behind them
+        // Messages are delivered in order, so this response proves that the node has processed the forged messages.
+        Assert.Equal(MessageKind.StatusReply, Codec.KindOf((await Ask(target, question)).Bytes.Span));
         Assert.Empty(victim.Received);
     }
 
-    // What Akka would look up as a type, and load the assembly of.
+    // By default, Akka.NET resolves a message manifest as a type name and loads the assembly that it names.
     [Theory]
     [InlineData(TestSecrets.Clients, false)]
     [InlineData(TestSecrets.Members, false)]
@@ -88,7 +90,7 @@ public sealed class ClientAttackTests
                 target.Tell(new Evil());
             await UdpSystem.Until(
                 () => UdpTransport.StatisticsOf(cluster.System(0)).Result!.MessagesRefused > refused,
-                "it is refused"
+                "the node rejects the message"
             );
             await Ask(target, new Frame(RandomMessages.Codec.Encode(new StatusRequest())));
             Assert.DoesNotContain(looked, name => name.Contains(EvilAssembly, StringComparison.Ordinal));
@@ -99,7 +101,7 @@ public sealed class ClientAttackTests
         }
     }
 
-    // What the coordinator can rest on: who sent a message is who has a session at that address, under the name of its secret.
+    // The coordinator relies on the transport to identify a sender by the address of its session and the name of its secret.
     [Fact]
     public async Task Actors_are_told_who_a_peer_is_and_status_lists_clients_by_name()
     {
@@ -141,7 +143,7 @@ public sealed class ClientAttackTests
 
     internal sealed class Evil;
 
-    /// <summary>Our serializer's number, with a manifest that names a type.</summary>
+    /// <summary>A serializer that uses the ID of Firecloud's serializer but writes a type name as the manifest.</summary>
     internal sealed class EvilSerializer(ExtendedActorSystem system) : SerializerWithStringManifest(system)
     {
         public override int Identifier => FrameSerializer.Number;

@@ -1,5 +1,5 @@
-// DamageTests.cs - a byte of a stopped node's files is changed, file after file: the node refuses to start with a sentence, or
-// recovers from the others, or was not touched; a wrong value is never served, and never kept.
+// Tests that corrupt each file of a stopped node in turn by changing one byte. The node must refuse to start with an error
+// message, recover from the other members, or be unaffected. The node must never serve or keep a wrong value.
 using System.Globalization;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
@@ -22,7 +22,7 @@ public class DamageTests(ITestOutputHelper output)
         await using var cluster = await InProcessCluster.StartAsync(onDisk: true);
         await FillAsync(cluster);
         await cluster.CrashAsync(Node);
-        cluster.StartNode(Node); // what was in the log is in a table now
+        cluster.StartNode(Node); // The restart flushes the write-ahead log to an SST file.
         await VotesAsync(cluster);
         await cluster.CrashAsync(Node);
         var whole = cluster.FolderOf(Node) + ".whole";
@@ -30,7 +30,8 @@ public class DamageTests(ITestOutputHelper output)
         var (repaired, refused) = (0, 0);
         foreach (var name in Directory.GetFiles(whole).Select(f => Path.GetFileName(f)).Order(StringComparer.Ordinal).ToArray())
         {
-            // At the begin, at the end, and somewhere: what a byte means depends on where it is.
+            // The effect of corruption depends on its position, so the test changes the first byte, the last byte and a random
+            // byte.
             var length = new FileInfo(Path.Combine(whole, name)).Length;
             foreach (
                 var at in new[] { 0, length - 1, (long)(random.NextDouble() * length) }
@@ -62,7 +63,7 @@ public class DamageTests(ITestOutputHelper output)
         cluster.StartNode(Node);
         await VotesAsync(cluster);
         await cluster.CrashAsync(Node);
-        // The first block of the largest table: nothing reads it before somebody asks for one of its keys, or the scrub comes by.
+        // The first block of the largest SST file is not read until a request needs one of its keys or the scrub reaches it.
         Flip(Directory.GetFiles(cluster.FolderOf(Node), "*.sst").MaxBy(f => new FileInfo(f).Length)!, 100);
         cluster.StartNode(Node);
         await cluster.UntilAsync(Node, s => s.State == "voting" && s.Store!.SetAside.Count == 1);
@@ -86,7 +87,8 @@ public class DamageTests(ITestOutputHelper output)
             StringComparison.Ordinal
         );
         Assert.Null(Akka.Actor.CoordinatedShutdown.Get(cluster.System(Node)).ShutdownReason);
-        Assert.Equal(ResultKind.Done, (await cluster.PutAsync(Node, "key", "value")).Kind); // by the others
+        // The write succeeds because the other members form a quorum.
+        Assert.Equal(ResultKind.Done, (await cluster.PutAsync(Node, "key", "value")).Kind);
     }
 
     private static async Task<string> StartDamagedAsync(InProcessCluster cluster)
@@ -103,7 +105,8 @@ public class DamageTests(ITestOutputHelper output)
         }
         await VotesAsync(cluster);
         await AssertAllAsync(cluster);
-        await VotesAsync(cluster); // what the gets have met is repaired
+        // The reads may have detected corruption, so the test waits for the resulting recovery.
+        await VotesAsync(cluster);
         var aside = (await cluster.Node(Node).StatusAsync(TimeSpan.FromSeconds(5))).Store!.SetAside;
         await cluster.CrashAsync(Node);
         if (aside.Count == 0)
@@ -134,7 +137,7 @@ public class DamageTests(ITestOutputHelper output)
         }
     }
 
-    // Behind the cluster's back: what the node itself has kept is right, or is known to be damaged.
+    // Opens the node's store directly and asserts that every value is either correct or reported as corrupt.
     private static void AssertNothingWrong(string folder)
     {
         try
@@ -157,7 +160,8 @@ public class DamageTests(ITestOutputHelper output)
                 Assert.Equal(ValueOf(i), System.Text.Encoding.UTF8.GetString(record.Value!));
             }
         }
-        catch (Exception e) when (e is StoreRefusedException or DamagedStoreException) { } // found, and not served
+        // The store detected the corruption and did not return a wrong value.
+        catch (Exception e) when (e is StoreRefusedException or DamagedStoreException) { }
     }
 
     private static string KeyOf(int i) => string.Create(CultureInfo.InvariantCulture, $"key-{i}");
@@ -174,7 +178,7 @@ public class DamageTests(ITestOutputHelper output)
         bytes.WriteByte((byte)(value ^ 0x20));
     }
 
-    /// <summary>Copies a store that is not open, without its reserve.</summary>
+    /// <summary>Copies the files of a closed store, except for the file that reserves disk space.</summary>
     internal static void Copy(string from, string to)
     {
         Directory.CreateDirectory(to);

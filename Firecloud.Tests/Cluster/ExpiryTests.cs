@@ -1,4 +1,4 @@
-// ExpiryTests.cs - values that expire, and updates, on real nodes (protocol.md section 11).
+// Tests expiration and read-modify-write updates on real nodes (see expiration in docs/protocol.md).
 using System.Text;
 using Firecloud.Protocol;
 using Xunit;

@@ -1,4 +1,4 @@
-// GarbageTests.cs - bytes of strangers change counters and nothing else.
+// Tests that invalid data from an unauthenticated sender has no effect on a node other than incrementing its error counters.
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
@@ -34,7 +34,8 @@ public sealed class GarbageTests(ITestOutputHelper output)
         {
             socket.Send(i % 2 == 0 ? Noise(random) : Damaged(random, real[random.Next(real.Count)]));
             if (i % 200 == 199)
-                await Task.Delay(1); // or the kernel's buffer drops most of them
+                // Without a pause, the kernel's socket buffer overflows and most datagrams are dropped.
+                await Task.Delay(1);
         }
         for (var node = 0; node < 4; node++)
         {
@@ -50,7 +51,7 @@ public sealed class GarbageTests(ITestOutputHelper output)
             - before.Malformed
             - before.WrongChecksum
             - before.UnknownSession;
-        Assert.True(counted > Datagrams / 4, $"{counted} of {Datagrams} were counted");
+        Assert.True(counted > Datagrams / 4, $"Only {counted} of {Datagrams} invalid datagrams were counted.");
         Assert.Equal(0, after.InternalErrors);
         Assert.Equal(0, cluster.Node(0).Counters.BadFrames);
     }
@@ -79,7 +80,7 @@ public sealed class GarbageTests(ITestOutputHelper output)
             for (var i = 0; i < 200; i++)
                 actor.Tell(new Frame(Noise(random)));
             actor.Tell(new Frame(RandomMessages.Codec.Encode(wrong[name])));
-            // Of another cluster: not even looked at.
+            // This frame has the ID of another cluster, so the node discards it without decoding it.
             actor.Tell(new Frame(RandomMessages.Codec.Encode(new StatusRequest(), 12345)));
         }
         await cluster.UntilAsync(1, s => s.Counters["badFrames"] >= actors.Length * 202);
@@ -93,7 +94,7 @@ public sealed class GarbageTests(ITestOutputHelper output)
         }
     }
 
-    // Byte 0 is never a format, so that none is a message by chance.
+    // Returns random bytes. The first byte is never a valid frame format, so that the bytes cannot form a message by chance.
     private static byte[] Noise(Random random)
     {
         var bytes = new byte[random.Next(1, 1400)];
@@ -113,10 +114,10 @@ public sealed class GarbageTests(ITestOutputHelper output)
         return bytes;
     }
 
-    // What a client's transport sends to a node it wants to reach.
+    // Captures the datagrams that a client's transport sends when it connects to a node.
     private static async Task<List<byte[]>> CaptureAsync()
     {
-        var time = TimeSpan.FromSeconds(2); // a process that has just started takes some of it
+        var time = TimeSpan.FromSeconds(2); // The duration allows for the startup time of the client's transport.
         using var listener = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         var port = ((IPEndPoint)listener.Client.LocalEndPoint!).Port;
         var captured = new List<byte[]>();
@@ -129,7 +130,7 @@ public sealed class GarbageTests(ITestOutputHelper output)
         }
         catch (OperationCanceledException)
         {
-            // what came in that time is enough
+            // The datagrams that arrived before the timeout are sufficient.
         }
         await Assert.ThrowsAsync<FirecloudException>(() => connect);
         return captured;

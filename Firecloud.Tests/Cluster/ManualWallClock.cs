@@ -8,7 +8,7 @@ internal sealed class ManualWallClock : TimeProvider
 {
     private long _nowMs = System.GetUtcNow().ToUnixTimeMilliseconds();
 
-    /// <summary>The wall-clock time in milliseconds since the Unix epoch.</summary>
+    /// <summary>Gets or sets the wall-clock time in milliseconds since the Unix epoch.</summary>
     public long NowMs
     {
         get => Volatile.Read(ref _nowMs);

@@ -1,5 +1,5 @@
-// RequestAttackTests.cs - what a client can say in its requests, to real nodes: about ballots, in another's name, of keys that
-// are not its own, in one batch with others, and under more numbers than anybody remembers. What it harms is itself.
+// Tests that malicious requests to real nodes harm only the client that sends them. The attacks use forged ballots, forged
+// gateway IDs, reserved keys, invalid requests inside a valid batch, and more gateway IDs than a coordinator tracks.
 using System.Text;
 using Akka.Actor;
 using Firecloud.Client;
@@ -20,7 +20,7 @@ public sealed class RequestAttackTests
 
     private static readonly EntryVersion Last = new(new Ballot(1, Ballot.LastRound, 0, 1), 1);
 
-    // One get per node made all of them set their stores aside at the next start.
+    // Regression test. One get per node with the maximum ballot round made every node move its store aside at its next start.
     [Fact]
     public async Task Nobody_uses_up_the_rounds_of_a_shard()
     {
@@ -41,7 +41,7 @@ public sealed class RequestAttackTests
                 );
                 var reply = await UntilAnsweredAsync(attacker, cluster, node, request);
                 Assert.Equal(ReplyStatus.Invalid, reply.Status);
-                Assert.Contains("a quorum knows of none above", reply.Why, StringComparison.Ordinal);
+                Assert.Contains("a quorum knows of no round above", reply.Why, StringComparison.Ordinal);
             }
         }
         await ServesAsync(cluster);
@@ -51,7 +51,8 @@ public sealed class RequestAttackTests
         Assert.Equal("3", Encoding.UTF8.GetString((await cluster.GetAsync(0, "k")).Value!));
     }
 
-    // Its number was its boot, which every version shows: with the last serial every later write through that node was unknown.
+    // Regression test. A gateway's ID was its node's boot ID, which is visible in every version. A client that sent this ID with
+    // the maximum serial number gave every later write through that node an unknown outcome.
     [Fact]
     public async Task Nobody_takes_the_place_of_a_nodes_gateway()
     {
@@ -79,7 +80,8 @@ public sealed class RequestAttackTests
         await ServesAsync(cluster);
     }
 
-    // One such item, and whatever came with it was dropped: 9,722 of 9,802 writes of others.
+    // Regression test. One invalid request caused its whole batch to be dropped, which lost 9,722 of 9,802 writes of other
+    // clients.
     [Fact]
     public async Task What_cant_be_run_is_refused_with_its_reason_and_nothing_else_is()
     {
@@ -99,7 +101,7 @@ public sealed class RequestAttackTests
             var results = await Task.WhenAll(calls.Select(c => c.Task));
             Assert.All(results.Where((_, i) => i % 3 != 0), r => Assert.Equal(ResultKind.Done, r.Kind));
             Assert.All(results.Where((_, i) => i % 3 == 0), r =>
-                Assert.Contains("names member 9; there are members 0 to 7", r.Message, StringComparison.Ordinal)
+                Assert.Contains("refers to member 9, but member indexes range from 0 to 7", r.Message, StringComparison.Ordinal)
             );
         }
         await using var client = await FirecloudClient.ConnectAsync(
@@ -107,11 +109,11 @@ public sealed class RequestAttackTests
             new FirecloudClientOptions { Secret = TestSecrets.Clients }
         );
         Assert.Contains(
-            "names member 9",
+            "refers to member 9",
             Assert.IsType<Refused<Swap>>(await client.CompareAndSetAsync("k1", never, "v")).Message,
             StringComparison.Ordinal
         );
-        // Who does not check itself: by frames of its own.
+        // The attacker sends raw frames to bypass the validation in the client library.
         await using var attacker = Attacker();
         Request[] requests =
         [
@@ -126,7 +128,7 @@ public sealed class RequestAttackTests
             requests.Select(r => said[r.Id.Number].Status)
         );
         Assert.Contains("firecloud.limits.value", said[2].Why, StringComparison.Ordinal);
-        Assert.Contains("Firecloud's own", said[3].Why, StringComparison.Ordinal);
+        Assert.Contains("reserved for internal use", said[3].Why, StringComparison.Ordinal);
 
         static Request Put(ulong number, Key key, int length) =>
             new(
@@ -159,13 +161,14 @@ public sealed class RequestAttackTests
             );
             await AskAsync(attacker, cluster, 0, new RequestBatch(i, 1, [ask]));
         }
-        // On a busy machine an owner may take a ballot of its own accord; AdmissionTests says it exactly.
-        // The flood cost one for each gateway that was forgotten: more than 80.
+        // On a busy machine an owner may raise its ballot for other reasons, so this check has a tolerance (AdmissionTests has
+        // the exact check). The original bug cost one ballot per evicted gateway, which was more than 80 ballots.
         for (var node = 0; node < 4; node++)
             Assert.InRange((await cluster.PutAsync(node, "k", "v")).Version.Ballot.Round, ballot.Round, ballot.Round + 5);
     }
 
-    // The members' answers waited behind them: after 7 MiB a put elsewhere took 4.5 s, after 22 MiB it was unknown.
+    // Regression test. Replica responses were queued behind the client's requests. After 7 MiB of requests a put on another node
+    // took 4.5 s, and after 22 MiB its outcome was unknown.
     [Fact]
     public async Task One_client_that_asks_without_end_stops_nobody()
     {
@@ -193,12 +196,13 @@ public sealed class RequestAttackTests
         }
         var counters = cluster.Node(0).Counters;
         var before = counters.ReplicaAnswersReceived;
-        await UdpSystem.Until(() => counters.ReplicaAnswersReceived > before + 100, "its requests are run");
+        await UdpSystem.Until(() => counters.ReplicaAnswersReceived > before + 100, "the node executes the attacker's requests");
         for (var i = 0; i < 30; i++)
             Assert.Equal(ResultKind.Done, (await cluster.PutAsync(1 + i % 3, $"k{i}", "v")).Kind);
     }
 
-    // Without any credential: the claim of an id was a key that the same door could write.
+    // Regression test. The kv739 endpoint claims each request ID in a reserved key, and an unauthenticated client could overwrite
+    // that key through the same endpoint.
     [Fact]
     public async Task Datagrams_name_no_key_of_firecloud()
     {
@@ -223,7 +227,7 @@ public sealed class RequestAttackTests
         }
     }
 
-    // Not every node knows enough at once to refuse for good, or holds the shard.
+    // Retries the request until the reply is final, because a node may first respond with NotReady or Busy.
     private static async Task<Reply> UntilAnsweredAsync(UdpSystem attacker, InProcessCluster cluster, int node, Request request)
     {
         for (var serial = 1ul; ; serial++)
@@ -234,7 +238,7 @@ public sealed class RequestAttackTests
         }
     }
 
-    // A reply to each request; they may come in several frames, and announcements between them.
+    // Sends a batch and collects one reply per request. The replies may arrive in several frames, with announcements in between.
     private static async Task<IReadOnlyList<Reply>> AskAsync(
         UdpSystem attacker,
         InProcessCluster cluster,

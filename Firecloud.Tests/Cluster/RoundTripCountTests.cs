@@ -1,17 +1,19 @@
-// RoundTripCountTests.cs - protocol.md section 5: what one operation costs between nodes, counted by the nodes themselves.
 using Firecloud.Protocol;
 using Xunit;
 
 namespace Firecloud.Tests.Cluster;
 
-/// <summary>Messages of single operations on keys that nobody has touched before.</summary>
+/// <summary>
+/// Tests the number of messages between nodes that a single operation needs, using the nodes' own counters (see reads and writes
+/// in docs/protocol.md).
+/// </summary>
 [Collection("Exclusive")]
 public sealed class RoundTripCountTests
 {
-    // One batch to each of the three others is one round trip. Nothing may be asked again while the test counts.
+    // One round trip is one batch to each of the three other members.
     private const int OneRoundTrip = 3;
 
-    // Everybody is asked at once: else it depends on who answers soonest how many messages a question is (QuestionsTests).
+    // Retransmission is delayed and hedging is immediate, so that message counts do not depend on response times.
     private const string Settings =
         "firecloud { shards = 1, cluster = off, coordinator { retransmit-after = 60 s, hedge-after = 0 s } }";
 
@@ -20,12 +22,12 @@ public sealed class RoundTripCountTests
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
 
-        // Nobody owns the shard yet.
+        // The shard has no owner yet.
         Assert.Equal(Cost(at: 2, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(2, "a")));
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(0, "b")));
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(0, "c", "v")));
 
-        // Node 0 owns it: blind writes there and reads elsewhere cost one round trip between replicas.
+        // Node 0 now owns the shard. A blind write on node 0 and a read on any node each take one round trip to the replicas.
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(0, "d", "v")));
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(0, "d")));
         Assert.Equal(
@@ -38,10 +40,10 @@ public sealed class RoundTripCountTests
             Assert.Equal(Cost(reader, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(reader, "d")));
         }
 
-        // A get of a key that the owner does not know: the Lookup that it begins is its Confirm as well.
+        // For a key that the owner has not cached, the Prepare request also confirms the ballot, so a get takes one round trip.
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.GetAsync(0, "x")));
 
-        // A read-modify-write of a key that is not in the cache looks it up first.
+        // A read-modify-write of an uncached key needs a Prepare request before the Accept request.
         Assert.Equal(
             Cost(at: 0, 2 * OneRoundTrip),
             await CountAsync(cluster, () => cluster.RunAsync(0, "g", Operation.Increment(1)))
@@ -51,11 +53,12 @@ public sealed class RoundTripCountTests
             await CountAsync(cluster, () => cluster.RunAsync(0, "g", Operation.Increment(1)))
         );
 
-        // Writes elsewhere go to the owner, whose replicas are asked once.
+        // Another node forwards a write to the owner, which needs one round trip to the replicas.
         await cluster.PutAsync(3, "h", "v");
         Assert.Equal(Cost(at: 0, OneRoundTrip), await CountAsync(cluster, () => cluster.PutAsync(3, "i", "v"), forwarded: 1));
 
-        // A blind delete too; last, because its tombstone is dropped by one more message to all once every member has taken it.
+        // The blind delete is tested last, because purging its tombstone sends one more message to every member at an
+        // unpredictable time.
         var delete = await CountAsync(cluster, () => cluster.RunAsync(0, "e", Operation.Delete()));
         Assert.Contains(delete, new[] { Cost(at: 0, OneRoundTrip), Cost(at: 0, 2 * OneRoundTrip) });
     }

@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.Cluster;
 
-/// <summary>A secret is changed for good in a running cluster, as docs/runbook.md says, under load.</summary>
+/// <summary>Tests the secret rotation procedure of docs/runbook.md in a running cluster under load.</summary>
 public sealed class SecretChangeTests(ITestOutputHelper output)
 {
     private const string Old = TestSecrets.Old;
@@ -27,7 +27,7 @@ public sealed class SecretChangeTests(ITestOutputHelper output)
             await Assert.ThrowsAsync<FirecloudException>(() => ConnectAsync(nodes, secret, 1_000));
         }
         foreach (var node in cluster.Up)
-            Assert.True((await UdpTransport.StatisticsOf(cluster.System(node)))!.WrongKey > 0, $"node {node} refused nothing");
+            Assert.True((await UdpTransport.StatisticsOf(cluster.System(node)))!.WrongKey > 0, $"Node {node} rejected no datagram with the old secret.");
     }
 
     private static async Task RestartAllAsync(InProcessCluster cluster, string settings)

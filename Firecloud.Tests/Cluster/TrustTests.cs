@@ -1,5 +1,4 @@
-// TrustTests.cs - who has only the clients' secret gets what clients use, and nothing else, whatever it sends; who has none,
-// nothing.
+// Tests that a peer with a client secret can use only client operations, and that a peer without a secret has no access.
 using System.Reflection;
 using Akka.Actor;
 using Firecloud.Client;
@@ -27,7 +26,7 @@ public sealed class TrustTests
     public async Task Clients_do_their_work_with_the_clients_secret_and_orders_need_the_members()
     {
         await using var cluster = await InProcessCluster.StartAsync(settings: Settings);
-        // Its messages pass too
+        // Akka.Cluster forms only if the message filter also allows its messages.
         await cluster.UntilAsync(0, s => s.AkkaCluster.Count(m => m.Contains(" Up", StringComparison.Ordinal)) == 4);
         var node = $"127.0.0.1:{cluster.Ports[1]}";
         await using (var client = await ConnectAsync(node, Clients))
@@ -38,7 +37,7 @@ public sealed class TrustTests
             var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
                 client.Nodes.OrderAsync(node, AdminOrder.Bootstrap, TimeSpan.FromSeconds(1))
             );
-            Assert.Contains("Orders need the members' secret", refused.Message, StringComparison.Ordinal);
+            Assert.Contains("Admin commands require the members' secret", refused.Message, StringComparison.Ordinal);
             var scan = new ScanReader(client, await ClusterView.AskAsync(client, default), withValues: true)
             {
                 Patience = TimeSpan.FromSeconds(1),
@@ -48,7 +47,7 @@ public sealed class TrustTests
                 await foreach (var record in scan.ReadAsync(default))
                     Assert.Fail($"{record}");
             });
-            Assert.Contains("Backups need the members' secret", refused.Message, StringComparison.Ordinal);
+            Assert.Contains("Backups require the members' secret", refused.Message, StringComparison.Ordinal);
         }
         await using (var member = await ConnectAsync(node, Members))
         {
@@ -68,7 +67,8 @@ public sealed class TrustTests
         );
     }
 
-    // Without its heartbeats Akka.Cluster calls every member unreachable, and each node warns of an attack every ten seconds.
+    // If the filter blocked Akka.Cluster heartbeats, all members would appear unreachable and each node would log an attack
+    // warning every ten seconds.
     [Fact]
     public void Whatever_Akkas_cluster_writes_may_come_from_members()
     {
@@ -82,7 +82,8 @@ public sealed class TrustTests
         Assert.Equal(written.Where(m => !m.Contains("ClusterRouterPool", StringComparison.Ordinal)).Order(), allowed.Order());
     }
 
-    // Each node said of its healthy peers that they send system messages, whenever a session began anew.
+    // Regression test. After every session reset, nodes reported an empty acknowledgement from a healthy peer as a forbidden
+    // system message.
     [Theory]
     [InlineData("0A0B0A0909FFFFFFFFFFFFFFFF", true)]
     [InlineData("0A0B0A09090000000000000000", false)]
@@ -104,11 +105,10 @@ public sealed class TrustTests
         var refused = await Assert.ThrowsAsync<FirecloudException>(() =>
             client.Nodes.OrderAsync($"127.0.0.1:{cluster.Ports[0]}", AdminOrder.Bootstrap, TimeSpan.FromSeconds(1))
         );
-        Assert.Contains("Orders need", refused.Message, StringComparison.Ordinal);
+        Assert.Contains("Admin commands require", refused.Message, StringComparison.Ordinal);
     }
 
-    // A client that is not ours: Akka as it comes, with the clients' secret. What reaches an actor shows in its answers and
-    // counters.
+    // The attacker is a plain Akka.NET system with a client secret. The node's counters show which messages reach an actor.
     [Fact]
     public async Task A_hostile_client_changes_nothing()
     {
@@ -137,19 +137,19 @@ public sealed class TrustTests
                 .WithDeploy(new Deploy(new RemoteScope(new Address("akka.udp", "firecloud", "127.0.0.1", cluster.Ports[1])))),
             "deployed"
         );
-        // 2 kinds of things are allowed to one path, the frames to "clients": they are counted there, as bad ones.
+        // A client may only send frames to the "clients" actor, which counts the attacker's frames as invalid.
         var frames = Attacks(accept).Count(m => m is Frame);
         await UdpSystem.Until(
             () => cluster.Node(1).Counters.BadFrames >= bad + frames,
-            "frames that only members may send reach the clients' actor"
+            "the member-only frames reach the client router"
         );
         await cluster.UntilAsync(1, s => s.Counters["messagesRefused"] >= (Actors.Length - 1) * Attacks(accept).Count());
-        Assert.Equal(bad + frames, cluster.Node(1).Counters.BadFrames); // nowhere else
+        Assert.Equal(bad + frames, cluster.Node(1).Counters.BadFrames); // No other actor received a frame.
         await StillServes(cluster);
         Assert.Equal(keys, cluster.Node(1).Counters.Keys);
     }
 
-    // Also those who have the members' secret (or where there is none) can't stop, watch or deploy actors from elsewhere.
+    // Remote stop, watch and deployment are forbidden even with the members' secret or in a cluster without secrets.
     [Fact]
     public async Task Nobody_stops_or_deploys_actors_from_elsewhere()
     {
@@ -166,14 +166,14 @@ public sealed class TrustTests
             stranger.System.ActorSelection(target.Path).Tell(PoisonPill.Instance);
             stranger.System.ActorSelection(target.Path).Tell(new Identify(1));
         }
-        // What came after all that on the same way is there.
+        // Messages are delivered in order, so the arrival of a later frame proves that the attack messages have been processed.
         var clients = Resolve(stranger, cluster.Ports[1], "clients");
         var bad = cluster.Node(1).Counters.BadFrames;
-        // An association that broke on the way begins anew, so it is told until it arrives; an actor that was stopped never hears
-        // it.
+        // The association may have been reset, so the frame is resent until it arrives. A stopped actor would never receive the
+        // frame.
         await UdpSystem.Until(
             () => Told(clients) && cluster.Node(1).Counters.BadFrames > bad,
-            "the clients' actor hears the last of it",
+            "the client router receives a frame after the attack",
             30
         );
         stranger.System.ActorOf(
@@ -196,7 +196,7 @@ public sealed class TrustTests
         await cluster.PutAsync(0, "k", "v");
         await cluster.CrashAsync(3);
         await cluster.UntilSeenAsync(3);
-        // At the very address of a member, with the clients' secret.
+        // The impostor binds the address of the crashed member but has only a client secret.
         await using var impostor = UdpSystem.Start(
             cluster.Ports[3],
             Hocon($"akka.remote.firecloud-udp.secrets = [\"{Clients}\"]"),
@@ -218,7 +218,7 @@ public sealed class TrustTests
         await cluster.CutAsync([0], [1]);
         await UdpSystem.Until(
             () => UdpTransport.StatisticsOf(cluster.System(1)).Result!.ArrivedByRelay > 20,
-            "datagrams by a relay"
+            "datagrams arrive through a relay"
         );
         for (var node = 0; node < 4; node++)
         {
@@ -272,7 +272,7 @@ public sealed class TrustTests
             new FirecloudClientOptions { Secret = secret, ConnectTimeout = TimeSpan.FromMilliseconds(patienceMs) }
         );
 
-    // Without untrusted-mode or serializers that refuse: as an attacker would have it.
+    // Starts an actor system without untrusted mode or restrictive serializers, as an attacker would configure it.
     private static UdpSystem Attacker(string hocon) => UdpSystem.Start(hocon: Hocon(hocon), name: "attacker");
 
     private static string Hocon(string hocon) =>
@@ -288,7 +288,7 @@ public sealed class TrustTests
             $"akka.udp://firecloud@127.0.0.1:{port}/user/{ActorNames.Node}/{name}"
         );
 
-    // Its actor system waits for ever for the end of what it deployed elsewhere.
+    // Disposes an actor system without waiting for its termination, which never completes after a failed remote deployment.
     private sealed class Abandoned(UdpSystem system) : IAsyncDisposable
     {
         public UdpSystem System { get; } = system;

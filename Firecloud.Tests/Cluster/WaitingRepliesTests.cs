@@ -24,7 +24,8 @@ public class WaitingRepliesTests
         Assert.False(replies.IsEmpty);
 
         full.Clear();
-        replies.Send(slow, Batch(4)); // behind the one that waits
+        // This batch must be queued behind batch 2, although the gateway has capacity again.
+        replies.Send(slow, Batch(4));
         replies.SendWaiting();
         Assert.Equal([(slow, 1), (quick, 3), (slow, 2), (slow, 4)], sent);
         Assert.True(replies.IsEmpty);

@@ -18,12 +18,12 @@ public sealed class ChangeTrackerTests
     );
 
     [Theory]
-    [InlineData("Pending", 1, "a:1=1", null, null, true)] // The node has not seen the command yet.
+    [InlineData("Pending", 1, "a:1=1", null, null, true)] // The node has not received the membership command yet.
     [InlineData("Pending", 2, "a:1=1, b:1=0", "a:1=2, b:1=1", "step", true)]
     [InlineData("Pending", 4, "a:1=2, b:1=1", null, "sweep", true)]
     [InlineData("Pending", 4, "a:1=2, b:1=1", null, null, false)] // The new member does not vote yet.
-    [InlineData("Reached", 4, "a:1=2, b:1=1", null, null, true)]
-    [InlineData("Reached", 4, "a:1=2, b:1=1", "a:1=1, b:1=2", "step", true)] // The next change has begun.
+    [InlineData("Completed", 4, "a:1=2, b:1=1", null, null, true)]
+    [InlineData("Completed", 4, "a:1=2, b:1=1", "a:1=1, b:1=2", "step", true)] // The next membership change has already started.
     [InlineData("Abandoned", 2, "a:1=1, b:1=0", null, null, true)]
     [InlineData("Abandoned", 2, "a:1=1, b:1=0", "a:1=1", "step", true)]
     public void OfMembership_compares_the_status_with_the_goal(
@@ -53,7 +53,7 @@ public sealed class ChangeTrackerTests
     [Theory]
     [InlineData("Pending", "a:1", "recovering")]
     [InlineData("Pending", "b:1", "voting")]
-    [InlineData("Reached", "a:1", "voting")]
+    [InlineData("Completed", "a:1", "voting")]
     [InlineData("Abandoned", "a:1", "failed")]
     public void OfRecovery_returns_Reached_only_when_the_recovering_node_votes(string expected, string node, string state) =>
         Assert.Equal(expected, $"{ChangeTracker.OfRecovery(node, Status(state)).State}");

@@ -38,7 +38,7 @@ public sealed class CommandLineTests
     [InlineData("--")]
     public void Parse_accepts_a_word_that_looks_like_an_option_only_where_it_is_unambiguous(string word)
     {
-        Assert.Contains("To pass it as data", Error("put", "key", word), StringComparison.Ordinal);
+        Assert.Contains("To pass it as a key or value", Error("put", "key", word), StringComparison.Ordinal);
         Assert.Equal(word, Parse("put", "key", "--", word).GetValue<string>("VALUE"));
         Assert.Equal(word, Parse("cas", "key", "value", "--expected", word).GetValue<string>("--expected"));
         Assert.Equal(["echo", word], Parse("lock", "key", "--", "echo", word).GetValue<string[]>("COMMAND")!);
@@ -54,11 +54,11 @@ public sealed class CommandLineTests
     [Theory]
     [InlineData("must follow --", "lock", "key", "make", "--wait", "5")]
     [InlineData("must follow --", "lock", "key", "git", "log", "--", "file")]
-    [InlineData("is not an option", "scan", "--value")]
+    [InlineData("Unknown option '--value'", "scan", "--value")]
     [InlineData("requires a value", "get", "key", "--node")]
-    [InlineData("NAME is empty", "lock", "", "--", "true")]
-    [InlineData("FILE is empty", "export", "")]
-    [InlineData("--secret-file is empty", "get", "key", "--secret-file", "")]
+    [InlineData("NAME must not be empty", "lock", "", "--", "true")]
+    [InlineData("FILE must not be empty", "export", "")]
+    [InlineData("--secret-file must not be empty", "get", "key", "--secret-file", "")]
     [InlineData("many", "member", "add", "a:1", "--votes", "many")]
     [InlineData("Required argument", "get", "--key-base64")]
     public void Parse_rejects_invalid_arguments_with_a_reason(string reason, params string[] arguments) =>

@@ -4,7 +4,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Commands;
 
-/// <summary>Whatever is written into a file of settings is read, or named.</summary>
+/// <summary>Verifies that every part of a configuration file either takes effect or causes an error.</summary>
 public sealed class ConfigFilesTests : IDisposable
 {
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-").FullName;
@@ -14,16 +14,16 @@ public sealed class ConfigFilesTests : IDisposable
     [Theory]
     [InlineData(
         "firecloud {\n  storage {\n    kind = memory\n}",
-        "line 1: what is opened here is never closed; a '}' is missing"
+        "line 1: the bracket opened on this line is never closed. Add the missing '}'"
     )]
-    [InlineData("firecloud {\n}\n}", "line 3: there is a '}' too many")]
-    [InlineData("firecloud {\n  votes = [1, 1\n}", "line 3: there is a '}' where line 2 needs a ']'")]
-    [InlineData("a = \"\"\"x\n\"\"\"\n}", "line 3: there is a '}' too many")]
-    [InlineData("firecloud.node = ${?NODE}", "line 1: ${?NODE} is not known here")]
+    [InlineData("firecloud {\n}\n}", "line 3: unexpected '}' without a matching opening bracket")]
+    [InlineData("firecloud {\n  votes = [1, 1\n}", "line 3: found '}', but expected ']' to close the bracket on line 2")]
+    [InlineData("a = \"\"\"x\n\"\"\"\n}", "line 3: unexpected '}' without a matching opening bracket")]
+    [InlineData("firecloud.node = ${?NODE}", "line 1: ${?NODE} is not supported")]
     [InlineData("firecloud.node = ${NODE}", "NODE")]
-    [InlineData("akka.remote.firecloud-udp.secret = [a]", "The nearest one is akka.remote.firecloud-udp.secrets")]
-    [InlineData("akka.logelvel = DEBUG", "The nearest one is akka.loglevel")]
-    [InlineData("fireclod.node = 1", "nothing reads fireclod")]
+    [InlineData("akka.remote.firecloud-udp.secret = [a]", "Did you mean akka.remote.firecloud-udp.secrets?")]
+    [InlineData("akka.logelvel = DEBUG", "Did you mean akka.loglevel?")]
+    [InlineData("fireclod.node = 1", "unknown top-level key 'fireclod'")]
     public void What_would_not_be_read_as_it_was_meant_is_an_error(string text, string error)
     {
         var thrown = Assert.Throws<ConfigurationException>(() => Read(text));

@@ -1,4 +1,5 @@
-// HowTo.cs - the code of docs/how-to/: what stands between a page's marks is on that page, word for word, and HowToTests runs it.
+// Contains the code samples of the how-to guides. The code between the markers of a page must appear verbatim on that page.
+// HowToTests verifies this and runs the samples.
 using Akka.Actor;
 using Akka.Actor.Dsl;
 using Firecloud.Actors.Node;
@@ -21,7 +22,7 @@ internal static class HowTo
         services.AddFirecloud(o => o.Nodes.Add("127.0.0.1:8808"));
         services.AddFirecloudCache();
         services.AddHybridCache();
-        services.AddFirecloudCacheInvalidation(); // where entries change: no instance keeps an old copy
+        services.AddFirecloudCacheInvalidation(); // Evicts local copies on all instances when an entry changes.
         // cache.md ends
         await using var provider = services.BuildServiceProvider();
         var cache = provider.GetRequiredService<HybridCache>();
@@ -33,7 +34,7 @@ internal static class HowTo
             new HybridCacheEntryOptions { Expiration = TimeSpan.FromMinutes(5) }
         );
         // cache.md ends
-        // It is written beside the caller, and not any more once the application has ended.
+        // HybridCache writes to the distributed cache in the background, so wait for the write before disposing the services.
         await provider.GetRequiredService<IDistributedCache>().UntilThereAsync($"page {id}");
         return page;
     }
@@ -45,7 +46,7 @@ internal static class HowTo
         {
             Done<long>(var count) => $"visit {count}",
             Refused<long> no => $"not counted: {no.Message}",
-            var unknown => $"perhaps counted: {((Unknown<long>)unknown).Message}",
+            var unknown => $"outcome unknown: {((Unknown<long>)unknown).Message}",
         };
         // counter.md ends
         return text;
@@ -86,7 +87,7 @@ internal static class HowTo
             }
             catch (OperationCanceledException) when (leads.Lost.IsCancellationRequested)
             {
-                // Somebody else may lead now.
+                // The lock was lost, so another instance may be the leader now.
             }
         }
         // leader.md ends

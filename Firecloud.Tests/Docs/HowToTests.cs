@@ -12,7 +12,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Docs;
 
-/// <summary>Each page of docs/how-to/ shows code that works.</summary>
+/// <summary>Verifies that the code samples in the how-to guides match HowTo.cs and work against a running cluster.</summary>
 public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixture>
 {
     private readonly FirecloudClient _store = fixture.Remote;
@@ -80,7 +80,7 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var following = HowTo.FollowAsync(_store, settings, stop.Token);
         await _store.PutAsync("settings:watched", "1");
         for (var clock = Stopwatch.StartNew(); !settings.ContainsKey("settings:watched"); await Task.Delay(10))
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), "The change was not told.");
+            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), "The watch did not report the change within 20 seconds.");
         await stop.CancelAsync();
         await Assert.ThrowsAnyAsync<OperationCanceledException>(() => following);
     }
@@ -140,13 +140,13 @@ public sealed class HowToTests(ClientFixture fixture) : IClassFixture<ClientFixt
             await app.StartAsync();
             using var handler = new HttpClientHandler { CookieContainer = cookies };
             using var browser = new HttpClient(handler);
-            // Cookies know no ports: the other instance gets the same.
+            // Cookies are not scoped to a port, so the second instance receives the same session cookie.
             Assert.Equal($"{instance}", await browser.GetStringAsync($"{app.Urls.First()}/basket"));
             await app.StopAsync();
         }
     }
 
-    // The pages name the port that launch.sh uses; here are others.
+    // The samples use the port of launch.sh, so this method replaces their node address with that of the test cluster.
     private IServiceCollection AtOurNodes(IServiceCollection services) =>
         services.PostConfigure<FirecloudOptions>(o =>
         {

@@ -4,7 +4,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Docs;
 
-/// <summary>The documentation says what the code does.</summary>
+/// <summary>Verifies that the documentation is consistent with the code.</summary>
 public sealed partial class ReadmeTests
 {
     [Fact]
@@ -46,7 +46,7 @@ public sealed partial class ReadmeTests
                     (type.Length == 0 || Regex.IsMatch(source, $@"class {type}\b"))
                     && (method.Length == 0 || source.Contains($" {method}(", StringComparison.Ordinal))
                 );
-                Assert.True(found, $"{Path.GetFileName(page)} names {name.Value}, which is not there.");
+                Assert.True(found, $"{Path.GetFileName(page)} refers to the test {name.Value}, which does not exist.");
             }
         }
     }

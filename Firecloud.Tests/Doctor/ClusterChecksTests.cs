@@ -31,33 +31,33 @@ public sealed class ClusterChecksTests
     public static TheoryData<string, NodeStatus?> Mistakes { get; } =
         new()
         {
-            { "It does not answer.", null },
-            { "It belongs to another cluster: c2", Well with { Cluster = "c2" } },
-            { "It has keys to 64 B and values to 2048 B, and most have keys to 64 B and", Well with { MaxValueBytes = 2048 } },
-            { "It has version 2.0, and most have version 1.0", Well with { Version = "2.0" } },
-            { "It refuses requests: 1 of 2", Well with { Serving = false, VotesReachable = 1 } },
+            { "The node is not responding.", null },
+            { "The node belongs to a different cluster (cluster ID c2", Well with { Cluster = "c2" } },
+            { "The node has limits of 64 bytes per key and 2048 bytes per value, but other nodes have limits of 64 bytes per key and", Well with { MaxValueBytes = 2048 } },
+            { "The node has version 2.0, but other nodes have version 1.0", Well with { Version = "2.0" } },
+            { "The node is not serving requests (reachable votes: 1, quorum: 2)", Well with { Serving = false, VotesReachable = 1 } },
             {
-                "Its kernel had no room for 7",
+                "The kernel dropped incoming datagrams because the UDP receive buffer was full (dropped: 7)",
                 Well with
                 {
                     Counters = new Dictionary<string, long> { ["datagramsDroppedByKernel"] = 7 },
                 }
             },
-            { "The disk of /data takes no new values", Well with { Store = new StoreStatus("disk", "/data", 0, true, []) } },
-            { "The disk of /data has 1 MiB left", Well with { Store = new StoreStatus("disk", "/data", 1 << 20, false, []) } },
-            { "Damaged stores lie at /old", Well with { Store = new StoreStatus("disk", "/data", -1, false, ["/old"]) } },
-            { "Datagrams from b:1 do not arrive here", With(Member(1, "b:1") with { Heard = false }) },
+            { "The disk that contains /data is full", Well with { Store = new StoreStatus("disk", "/data", 0, true, []) } },
+            { "The disk that contains /data has only 1 MiB of free space", Well with { Store = new StoreStatus("disk", "/data", 1 << 20, false, []) } },
+            { "Corrupt data was moved aside to /old", Well with { Store = new StoreStatus("disk", "/data", -1, false, ["/old"]) } },
+            { "The node does not receive datagrams directly from b:1", With(Member(1, "b:1") with { Heard = false }) },
             {
-                "10 % of the datagrams to b:1 are lost",
+                "Packet loss to b:1 is 10%",
                 With(Member(1, "b:1") with { Link = new LinkStatus(1, 2000, 200, 0, 0, 0) })
             },
-            { "The node does not vote; its state is recovering", Well with { State = "recovering" } },
-            { "The node does not vote; its state is failed", Well with { State = "failed" } },
+            { "The node is not voting (state: recovering)", Well with { State = "recovering" } },
+            { "The node is not voting (state: failed)", Well with { State = "failed" } },
             { "The node is not a member", Well with { Address = "x:1" } },
-            { "A membership change is unfinished: on the way", Well with { Change = "on the way" } },
-            { "The node found 2 keys with", Well with { Counters = new Dictionary<string, long> { ["divergent"] = 2 } } },
-            { "Its clock is 60 s behind this machine's", Well with { ClockMs = Now - 60_000 } },
-            { "Its clock is 60 s ahead of this machine's", Well with { ClockMs = Now + 60_010 } },
+            { "A membership change has not completed: adding a member", Well with { Change = "adding a member" } },
+            { "The node found replicas that store different values for the same version (affected keys: 2)", Well with { Counters = new Dictionary<string, long> { ["divergent"] = 2 } } },
+            { "The node's clock is 60 s behind this machine's", Well with { ClockMs = Now - 60_000 } },
+            { "The node's clock is 60 s ahead of this machine's", Well with { ClockMs = Now + 60_010 } },
         };
 
     [Theory]
@@ -78,7 +78,7 @@ public sealed class ClusterChecksTests
     public void Find_distinguishes_a_dead_member_from_one_that_only_this_machine_cannot_reach()
     {
         var dead = ClusterChecks.Find([Asked("a:1", With(Member(1, "b:1") with { Reachable = false })), Asked("b:1", null)]);
-        Assert.StartsWith("Start it", Assert.Single(dead).Remedy, StringComparison.Ordinal);
+        Assert.StartsWith("Check the end of the node's log, and start the node", Assert.Single(dead).Remedy, StringComparison.Ordinal);
         var blocked = ClusterChecks.Find([Asked("a:1", Well), Asked("b:1", null)]);
         Assert.Contains("reachable from a:1", Assert.Single(blocked).What, StringComparison.Ordinal);
     }

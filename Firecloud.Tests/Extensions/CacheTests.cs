@@ -1,4 +1,4 @@
-// CacheTests.cs - what IDistributedCache promises, and HybridCache over it.
+// Tests the IDistributedCache implementation against the contract of the interface, and tests HybridCache on top of it.
 using System.Buffers;
 using System.Buffers.Binary;
 using System.Diagnostics;
@@ -19,7 +19,7 @@ internal static class WrittenLater
     {
         var clock = Stopwatch.StartNew();
         while (await cache.GetAsync(key) is null)
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), $"{key} is not written.");
+            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), $"The cache entry {key} was not written within 20 seconds.");
     }
 }
 
@@ -77,7 +77,8 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
     [Fact]
     public async Task An_entry_ends_at_its_time_whether_it_is_used_or_not()
     {
-        Assert.Null(await _cache.GetAsync(_key)); // it has connected
+        // This read establishes the connection before the timed part of the test.
+        Assert.Null(await _cache.GetAsync(_key));
         var end = DateTimeOffset.UtcNow.AddSeconds(1.5);
         DistributedCacheEntryOptions[] ways =
         [
@@ -180,14 +181,14 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
         var computed = 0;
         for (var instance = 0; instance < 3; instance++)
         {
-            // Each has its own memory, and all share this cache.
+            // Each instance has its own in-memory cache, and all instances share the distributed cache.
             var services = new ServiceCollection().AddSingleton<IDistributedCache>(_cache);
             services.AddHybridCache();
             await using var provider = services.BuildServiceProvider();
             var hybrid = provider.GetRequiredService<HybridCache>();
             var value = await hybrid.GetOrCreateAsync(_key, _ => ValueTask.FromResult($"value {++computed}"), tags: ["tag"]);
             Assert.Equal("value 1", value);
-            await _cache.UntilThereAsync(_key); // it is written beside the caller
+            await _cache.UntilThereAsync(_key); // HybridCache writes to the distributed cache in the background.
             if (instance == 2)
                 await hybrid.RemoveAsync(_key);
         }
@@ -213,14 +214,15 @@ public sealed class CacheTests : IClassFixture<ClientFixture>, IAsyncDisposable
             await WatchAsync(other);
         for (var clock = Stopwatch.StartNew(); await far.GetOrCreateAsync(_key, _ => ValueTask.FromResult("new")) == "old"; )
         {
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), "The old value stays.");
+            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(20), "The other instance still returns the removed value after 20 seconds.");
             await Task.Delay(5);
         }
         foreach (var service in other.GetServices<IHostedService>())
             await service.StopAsync(default);
     }
 
-    // Returns once the watch stands: then the instance forgets what it had before.
+    // Starts the invalidation service and waits until its watch is established. The service clears the in-memory cache at that
+    // point, so the eviction of a sentinel entry serves as the signal.
     private static async Task WatchAsync(ServiceProvider instance)
     {
         var forgotten = new TaskCompletionSource(TaskCreationOptions.RunContinuationsAsynchronously);

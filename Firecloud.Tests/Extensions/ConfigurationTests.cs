@@ -20,14 +20,14 @@ public sealed class ConfigurationTests(ClientFixture fixture) : IClassFixture<Cl
         var reloaded = new SemaphoreSlim(0);
         using var told = ChangeToken.OnChange(configuration.GetReloadToken, () => reloaded.Release());
         using var failing = ChangeToken.OnChange(configuration.GetReloadToken, () =>
-            throw new InvalidOperationException("harms nobody")
+            throw new InvalidOperationException("A failing callback must not stop the reloading.")
         );
         await client.PutAsync("config:Logging:Level", "Debug");
         while (configuration["Logging:Level"] != "Debug")
-            Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The change was not told.");
+            Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The configuration was not reloaded after the key changed.");
         await client.DeleteAsync("config:Logging:Level");
         while (configuration["Logging:Level"] is not null)
-            Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The deletion was not told.");
+            Assert.True(await reloaded.WaitAsync(TimeSpan.FromSeconds(20)), "The configuration was not reloaded after the key was deleted.");
     }
 
     [Fact]

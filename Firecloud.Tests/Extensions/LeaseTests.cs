@@ -1,5 +1,5 @@
-// LeaseTests.cs - the lease as Akka.Coordination wants it, and what Akka builds on it: the split brain resolver's lease-majority,
-// singletons and sharding.
+// Tests the Akka.Coordination lease implementation and the Akka features that use it: the lease-majority strategy of the split
+// brain resolver, cluster singletons and cluster sharding.
 using Akka.Actor;
 using Akka.Cluster;
 using Akka.Cluster.Hosting;
@@ -48,10 +48,10 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
         var (mine, theirs) = (Lease(one, "a"), Lease(other, "b"));
         Assert.False(mine.CheckLease());
         Assert.True(await mine.Acquire());
-        Assert.True(await mine.Acquire(), "it has it already");
+        Assert.True(await mine.Acquire(), "Acquire must succeed for the current owner of the lease.");
         Assert.True(mine.CheckLease());
         Assert.False(await theirs.Acquire());
-        // The same name is no proof: that process may have started again.
+        // An equal owner name does not prove ownership, because the caller may be a restarted process.
         Assert.False(await Lease(other, "a").Acquire());
         Assert.True(await mine.Release());
         Assert.False(mine.CheckLease());
@@ -88,7 +88,7 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             var region = host.Services.GetRequiredService<IRequiredActor<Entity>>().ActorRef;
             await UntilAsync(async () => await region.Ask<string>("entity 1", TimeSpan.FromSeconds(1)) == "entity 1");
         }
-        // The lease is in the store, in the name of the node that runs it.
+        // The singleton and the shard must each have a lease key in Firecloud.
         var leases = new List<string>();
         await foreach (var (key, _) in fixture.Remote.EntriesAsync("lease:"))
             leases.Add(key.Text);
@@ -186,9 +186,9 @@ public sealed class LeaseTests(ClientFixture fixture) : IClassFixture<ClientFixt
             }
             catch (AskTimeoutException)
             {
-                // Not there yet.
+                // The actor has not started yet, so the loop retries.
             }
-            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), "It does not come.");
+            Assert.True(clock.Elapsed < TimeSpan.FromSeconds(60), "The condition was not met within 60 seconds.");
         }
     }
 

@@ -1,4 +1,4 @@
-// ServicesTests.cs - Firecloud in an application's services: options, health, locks, and the keys of DataProtection.
+// Tests the dependency injection integration: options, health checks, distributed locks and Data Protection key storage.
 using Firecloud.Client;
 using Firecloud.Tests.Client;
 using Medallion.Threading;
@@ -35,7 +35,7 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
     }
 
     [Theory]
-    [InlineData(null, "give at least one")]
+    [InlineData(null, "Specify at least one address")]
     [InlineData("nowhere", "'nowhere'")]
     public async Task Options_that_can_not_work_stop_the_start(string? node, string words)
     {
@@ -96,14 +96,15 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
             .Range(0, 20)
             .Select(_ =>
             {
-                // One client each would be 20 ActorSystems in this process.
+                // The hosts share one client, because a client per host would start 20 ActorSystems in this process.
                 var services = new ServiceCollection().AddLogging().AddSingleton(fixture.Remote);
                 services.AddDataProtection().SetApplicationName("shop").PersistKeysToFirecloud("keys of the test");
                 return services.BuildServiceProvider();
             })
             .ToList();
         var secrets = await Task.WhenAll(
-            // DataProtection waits in its callers' threads, and here the nodes have the same pool.
+            // Data Protection blocks the calling thread. Dedicated threads prevent starvation of the thread pool, which the
+            // in-process nodes also use.
             hosts.Select(h =>
                 Task.Factory.StartNew(
                     () => Protector(h).Protect("secret"),
@@ -118,7 +119,7 @@ public sealed class ServicesTests(ClientFixture fixture) : IClassFixture<ClientF
             Assert.Single(host.GetRequiredService<IKeyManager>().GetAllKeys());
             Assert.All(secrets, s => Assert.Equal("secret", Protector(host).Unprotect(s)));
         }
-        // What an operator revokes is kept, whatever others have stored.
+        // A revocation must be stored even though other instances have already stored a key.
         var manager = hosts[0].GetRequiredService<IKeyManager>();
         manager.RevokeAllKeys(DateTimeOffset.UtcNow, "test");
         Assert.True(hosts[1].GetRequiredService<IKeyManager>().GetAllKeys().Single().IsRevoked);

@@ -15,7 +15,7 @@ public sealed class ClaimTests
         var began = DateTimeOffset.UtcNow;
         for (var i = 0; i < 2; i++)
         {
-            // The second time the claim is found.
+            // The second request finds the claim (the reserved key that records the request ID) that the first request wrote.
             Assert.Equal("OK [17] []", await asker.AskAsync(cluster.Ports[1], "PUT [k] [v] [17]"));
         }
         var claim = new PendingCall(

@@ -1,4 +1,5 @@
-// TextDoorTests.cs - who is answered in text datagrams, which have neither seal nor password, and with how much.
+// Tests access control and response size limits of the kv739 text protocol, whose datagrams are neither encrypted nor
+// authenticated.
 using System.Net;
 using System.Text;
 using Akka.Configuration;
@@ -30,7 +31,8 @@ public sealed class TextDoorTests
         Assert.Equal(isOn, NodeSettings.From(config).Access.TextClient is not null);
     }
 
-    // The sender's address is not proved: an answer that is longer than its question would flood whoever has it.
+    // The source address of a datagram can be spoofed, so a response that is larger than its request would allow amplification
+    // attacks.
     [Fact]
     public async Task Another_machine_is_answered_with_as_many_bytes_as_it_sent_at_most()
     {
@@ -40,7 +42,7 @@ public sealed class TextDoorTests
         Assert.Equal("OK [1] []", await AskAsync($"PUT [k] [{value}] [1]"));
         Assert.Equal("FL [2]", await AskAsync("GET [k] [2]"));
         Assert.Equal($"OK [3] [{value}]", await AskAsync("GET [k] [3]".PadRight(2100, '\0')));
-        // Firecloud's own keys are no client's.
+        // Clients must not have access to the keys that are reserved for internal use.
         Assert.Equal("FL [4]", await AskAsync("PUT [\0firecloud\0kv739 10.0.0.1:1 1] [x] [4]"));
         Assert.Equal("FL [5]", await AskAsync("GET [\0firecloud\0kv739 10.0.0.1:1 1] [5]"));
 
@@ -80,7 +82,8 @@ public sealed class TextDoorTests
             File.WriteAllText(Path.Combine(folder, "eth0", "route_localnet"), "1\n");
             Assert.True(route.IsOwn(own, 9_999_999));
             Assert.False(route.IsOwn(own, 10_000_000));
-            Assert.True(new LoopbackRoute(Path.Combine(folder, "none")).IsOwn(own, 0)); // no Linux
+            // The directory is missing on operating systems other than Linux.
+            Assert.True(new LoopbackRoute(Path.Combine(folder, "none")).IsOwn(own, 0));
         }
         finally
         {

@@ -3,7 +3,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Logs;
 
-/// <summary>Every line of the log has a number, by which docs/runbook.md explains it.</summary>
+/// <summary>Verifies that every log message has an event ID and that docs/runbook.md documents every event ID.</summary>
 public sealed partial class LogNumbersTests
 {
     [Fact]
@@ -20,8 +20,8 @@ public sealed partial class LogNumbersTests
                 var text = File.ReadAllText(file);
                 foreach (Match line in Line().Matches(text))
                     Assert.True(
-                        Number().IsMatch(line.Value) || line.Value.Contains("\"F{0} ", StringComparison.Ordinal),
-                        $"{file}: {line.Value} has no number"
+                        Number().IsMatch(line.Value) || line.Value.Contains("\"F{EventNumber} ", StringComparison.Ordinal),
+                        $"{file}: the log call {line.Value} has no event ID."
                     );
                 numbers.UnionWith(Number().Matches(text).Select(m => int.Parse(m.Groups[1].Value, null)));
             }
@@ -34,7 +34,7 @@ public sealed partial class LogNumbersTests
         Assert.Equal(numbers.Order(), rows.Distinct().Order());
     }
 
-    // Akka's, and .NET's. One that is given its number has it as its first argument.
+    // Matches the logging calls of both Akka.NET and .NET. A call with a variable event ID passes the ID as its first argument.
     [GeneratedRegex("""(?:[Ll]og|GetLogger\(\))\s*\.(?:Log)?(?:Info|Information|Warning|Error)\(([^"]*"[^"]*)["]""")]
     private static partial Regex Line();
 

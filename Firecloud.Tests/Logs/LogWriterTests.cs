@@ -5,7 +5,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Logs;
 
-/// <summary>An output that is full or stands still holds nobody up, and the log goes on when it takes lines again.</summary>
+/// <summary>
+/// Verifies that a full or blocked output stream never blocks the threads that log, and that logging resumes when the stream
+/// recovers.
+/// </summary>
 public sealed class LogWriterTests
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(30);
@@ -20,7 +23,7 @@ public sealed class LogWriterTests
         output.IsFull = false;
         writer.Write("kept");
         Assert.True(SpinWait.SpinUntil(() => output.Text.EndsWith("kept\n", StringComparison.Ordinal), Patience), output.Text);
-        Assert.Contains("1 lines of the log are missing here: no room", output.Text, StringComparison.Ordinal);
+        Assert.Contains("1 log lines were dropped: disk full", output.Text, StringComparison.Ordinal);
         Assert.DoesNotContain("lost\n", output.Text, StringComparison.Ordinal);
     }
 
@@ -33,7 +36,7 @@ public sealed class LogWriterTests
         var line = new string('x', 1000);
         writer.Write(line);
         Assert.True(SpinWait.SpinUntil(() => output.HasBeenCalled, Patience));
-        // With an output that blocked its writers this would never end.
+        // This loop would never finish if the blocked output stream also blocked the callers of Write.
         for (var i = 1; i < 2000; i++)
             writer.Write(line);
         Assert.InRange(writer.Dropped, 900, 1999);
@@ -42,7 +45,7 @@ public sealed class LogWriterTests
         writer.Flush(Patience);
         writer.Write("after");
         writer.Flush(Patience);
-        Assert.Contains($"{writer.Dropped} lines of the log are missing here", output.Text, StringComparison.Ordinal);
+        Assert.Contains($"{writer.Dropped} log lines were dropped", output.Text, StringComparison.Ordinal);
         Assert.EndsWith("after\n", output.Text, StringComparison.Ordinal);
         Assert.Equal(2000 - writer.Dropped, output.Text.Split('\n').Count(l => l == line));
     }
@@ -60,7 +63,7 @@ public sealed class LogWriterTests
             log.Tell(new Warning("source", typeof(Akka.Remote.RemoteSettings), "Tried to associate"), ActorRefs.NoSender);
         writer.Flush(Patience);
         Assert.Equal(2, output.Text.Split("good").Length - 1);
-        Assert.Contains("A line of the log can't be written: it has no text", output.Text, StringComparison.Ordinal);
+        Assert.Contains("Failed to format a log message: test failure", output.Text, StringComparison.Ordinal);
         Assert.Equal(1, output.Text.Split("Tried to associate").Length - 1);
     }
 
@@ -88,7 +91,7 @@ public sealed class LogWriterTests
 
     private sealed class Unprintable
     {
-        public override string ToString() => throw new FormatException("it has no text");
+        public override string ToString() => throw new FormatException("test failure");
     }
 
     private sealed class Output : MemoryStream
@@ -112,7 +115,7 @@ public sealed class LogWriterTests
             HasBeenCalled = true;
             Gate.Wait();
             if (IsFull)
-                throw new IOException("no room");
+                throw new IOException("disk full");
             lock (this)
                 base.Write(buffer, offset, count);
         }

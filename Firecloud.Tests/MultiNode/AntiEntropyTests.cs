@@ -6,7 +6,9 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests that replicas copy the writes that they missed and purge tombstones (protocol.md section 8).</summary>
+/// <summary>
+/// Tests that replicas copy the writes that they missed and purge tombstones (see anti-entropy in docs/protocol.md).
+/// </summary>
 public sealed class AntiEntropyTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     // With a small retransmission backlog, even a short partition leaves most missed writes to anti-entropy.

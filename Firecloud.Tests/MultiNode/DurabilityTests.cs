@@ -81,10 +81,10 @@ public sealed class DurabilityTests(ITestOutputHelper output) : MultiNodeTestKit
         Start(0, 1);
 
         await AwaitStateAsync(1, VotingState.Recovering);
-        await AwaitStatusAsync(1, s => s.Why!.Contains("needs the memory of others with 3 votes", StringComparison.Ordinal));
+        await AwaitStatusAsync(1, s => s.Why!.Contains("needs the state of other members with 3 votes", StringComparison.Ordinal));
         await ExpectRefusingAsync(votesReachable: 2, 2);
         var master = await AwaitStatusAsync(0, s => s.Why!.Contains("recover --force", StringComparison.Ordinal));
-        Assert.Contains("began with an empty folder", master.Why, StringComparison.Ordinal);
+        Assert.Contains("started with the empty data directory", master.Why, StringComparison.Ordinal);
 
         // Nodes 2 and 3 have every key, so the forced recovery loses nothing.
         await AwaitVotesAsync(2, 0);

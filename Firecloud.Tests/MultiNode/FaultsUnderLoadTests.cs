@@ -82,7 +82,7 @@ public sealed class FaultsUnderLoadTests(ITestOutputHelper output) : MultiNodeTe
                 doneBeforeCrash = load.History.Count(o => o.Answer.Outcome == Outcome.Done);
             }));
 
-        Assert.True(result.Done - doneBeforeCrash > 100, $"{result}; {doneBeforeCrash} were done before the crash");
+        Assert.True(result.Done - doneBeforeCrash > 100, $"{result}; {doneBeforeCrash} operations completed before the crash");
         Assert.True(result.LongestMs < maxLatencyMs, $"{result}");
         var counters = load.History.Where(o => o.Kind == OperationKind.Increment).ToLookup(o => o.Key, o => o.Answer);
         Assert.NotEmpty(counters);

@@ -13,7 +13,7 @@ namespace Firecloud.Tests.MultiNode;
 
 /// <summary>
 /// Tests that a cluster that lost all its stores does not bootstrap automatically, and that a node with a stale store never votes
-/// (protocol.md section 7).
+/// (see stale-store detection in docs/protocol.md).
 /// </summary>
 public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
@@ -64,7 +64,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         Start(3);
         await AwaitHealthyAsync();
         await PutAsync(0, "key", "new");
-        // The other members can detect the stale copy only after a heartbeat has reported a later batch to them.
+        // The other members can detect the stale copy only after a heartbeat has reported a later write batch number to them.
         await EventuallyAsync(() => Assert.All([0, 1, 2], node => Assert.True(KnownBatchOfNode3(node) > copiedBatch)));
 
         await CrashAsync(3);
@@ -82,7 +82,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
 
         var status = await AwaitStatusAsync(restarted, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] >= 1);
         var reason = await File.ReadAllTextAsync(Path.Combine(status.Store!.SetAside[0], "REASON"));
-        Assert.Contains("copy from the past", reason, StringComparison.Ordinal);
+        Assert.Contains("store is a stale copy", reason, StringComparison.Ordinal);
         await ExpectValueAsync(restarted, "key", "new");
     }
 
@@ -100,7 +100,7 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         NodeActor(0, "links").Tell(new Frame(RandomMessages.Codec.Encode(heartbeat)));
 
         await AwaitStateAsync(3, VotingState.Failed);
-        await AwaitStatusAsync(3, s => s.Why!.Contains("another process works as this member", StringComparison.Ordinal));
+        await AwaitStatusAsync(3, s => s.Why!.Contains("another process is running as this member", StringComparison.Ordinal));
         await AwaitStatusAsync(1, s => !s.Members[3].Voting && KnownBatchOfNode3(1) == MemoryMark.Shared);
         await PutAsync(0, "key", "new");
 
@@ -109,7 +109,8 @@ public sealed class LostStoreTests(ITestOutputHelper output) : MultiNodeTestKit(
         await AwaitStatusAsync(3, s => HasRecoveredIntoNewStore(s) && s.Counters["keys"] == 1);
     }
 
-    // The other members track the batches of the newer store only, so they detect this copy by its incarnation number.
+    // The other members track the write batch numbers of the newer store only, so they detect the old copy by its incarnation
+    // number.
     [Fact]
     public async Task Node_moves_aside_a_store_that_predates_its_last_recovery()
     {

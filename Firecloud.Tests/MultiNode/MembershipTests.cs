@@ -8,7 +8,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests membership changes in a running cluster (protocol.md section 9).</summary>
+/// <summary>Tests membership changes in a running cluster (see reconfiguration in docs/protocol.md).</summary>
 public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     private const int RemovedExitCode = 69;
@@ -67,12 +67,12 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await CrashAsync(3);
 
         var refusal = Assert.ThrowsAny<Exception>(() => Start(3));
-        Assert.Contains("no member of this cluster any more", $"{refusal}", StringComparison.Ordinal);
+        Assert.Contains("is no longer a member of this cluster", $"{refusal}", StringComparison.Ordinal);
         await CrashAsync(3);
 
         Cluster.Wipe(3);
         Start(3);
-        await AwaitStatusAsync(3, s => s.Why!.Contains("it waits until it is one", StringComparison.Ordinal));
+        await AwaitStatusAsync(3, s => s.Why!.Contains("It waits until it is added", StringComparison.Ordinal));
         await ChangeAsync(1, MemberOrder.Add, newNode: 3);
         await AwaitStateAsync(3, VotingState.Voting);
         await ExpectValueAsync(3, "key", "value");
@@ -140,7 +140,8 @@ public sealed class MembershipTests(ITestOutputHelper output) : MultiNodeTestKit
         await AwaitStatusAsync(0, s => s.Change is null && s.Members.All(m => m is { Votes: 1, Voting: true }));
     }
 
-    // Such a message can arrive if two clusters share a secret and one of them has a wrong address in its settings.
+    // A node can receive another cluster's membership if both clusters share a secret and one has a wrong address in its
+    // settings.
     [Fact]
     public async Task A_node_ignores_the_membership_of_another_cluster()
     {

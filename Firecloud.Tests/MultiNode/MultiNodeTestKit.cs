@@ -19,17 +19,21 @@ namespace Firecloud.Tests.MultiNode;
 /// communicate over the real UDP transport. A node's probe receives the node's events, sends requests and receives their results.
 /// </summary>
 /// <remarks>By default a cluster has four nodes. Node 0 is the master with two votes, and a quorum is three of five.</remarks>
-/// <param name="output">Receives the logs of all nodes.</param>
-/// <param name="commonSettings">HOCON that applies to all nodes and clients.</param>
+/// <param name="output">The test output that receives the logs of all nodes.</param>
+/// <param name="commonSettings">The HOCON settings that apply to all nodes and clients.</param>
 public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSettings = "")
     : TestKit(TestKitConfig, output),
         IAsyncLifetime,
         INoImplicitSender
 {
-    /// <summary>The limit for every wait. It is generous because other tests may saturate the machine.</summary>
+    /// <summary>
+    /// The timeout of every wait, in milliseconds. The value is generous because other tests may saturate the machine.
+    /// </summary>
     protected const int TimeoutMs = 60_000;
 
-    /// <summary>The time within which a node that has a quorum must complete a request, including a failover.</summary>
+    /// <summary>
+    /// The time in milliseconds within which a node that has a quorum must complete a request, including a failover.
+    /// </summary>
     protected const int RequestTimeoutMs = 5000;
 
     /// <summary>Settings under which nodes neither suspect a silent member nor fail over during a test.</summary>
@@ -66,7 +70,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <inheritdoc cref="TimeoutMs"/>
     protected static TimeSpan Timeout => TimeSpan.FromMilliseconds(TimeoutMs);
 
-    /// <summary>The nodes that are running.</summary>
+    /// <summary>Gets the indexes of the nodes that are running.</summary>
     protected int[] LiveNodes => [.. Cluster.Up];
 
     private protected InProcessCluster Cluster =>
@@ -98,7 +102,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
             AttachProbe(node);
     }
 
-    /// <summary>Starts nodes that are down, with new probes.</summary>
+    /// <summary>Starts stopped nodes and attaches a new probe to each.</summary>
     protected void Start(params int[] nodes)
     {
         foreach (var node in nodes)
@@ -180,7 +184,9 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
     /// <inheritdoc cref="EventuallyAsync(Func{Task})"/>
     protected Task EventuallyAsync(Action assertion) => AwaitAssertAsync(assertion, Timeout, PollInterval);
 
-    /// <summary>Sends one request from a node's probe to the node and returns the result, whatever its kind.</summary>
+    /// <summary>
+    /// Sends one request from a node's probe to the node and returns the result, whether or not the request succeeded.
+    /// </summary>
     protected async Task<OperationResult> SendAsync(int node, string key, Operation operation, int timeoutMs = RequestTimeoutMs)
     {
         var probe = Probe(node);
@@ -306,7 +312,7 @@ public abstract class MultiNodeTestKit(ITestOutputHelper output, string commonSe
             var attempt = Stopwatch.StartNew();
             var result = await SendAsync(node, "refused", operation);
             Assert.Equal((ResultKind.Refused, RefusalReason.NoQuorum, 3), (result.Kind, result.Reason, result.VotesNeeded));
-            Assert.Contains($"{result.VotesReachable} of 3 votes", result.Message, StringComparison.Ordinal);
+            Assert.Contains($"{result.VotesReachable} of the 3 required votes", result.Message, StringComparison.Ordinal);
             if (result.VotesReachable == votesReachable && attempt.ElapsedMilliseconds < 1000)
                 return;
             Assert.True(

@@ -7,7 +7,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests availability during and after network partitions (protocol.md sections 1 and 2).</summary>
+/// <summary>Tests availability during and after network partitions (see voting in docs/protocol.md).</summary>
 public sealed class PartitionTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]

@@ -6,7 +6,7 @@ using Xunit.Abstractions;
 
 namespace Firecloud.Tests.MultiNode;
 
-/// <summary>Tests the recovery of nodes that have lost their state (protocol.md section 7).</summary>
+/// <summary>Tests the recovery of nodes that have lost their state (see recovery in docs/protocol.md).</summary>
 public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(output)
 {
     [Fact]
@@ -45,7 +45,7 @@ public sealed class RecoveryTests(ITestOutputHelper output) : MultiNodeTestKit(o
         foreach (var node in (int[])[0, 1])
         {
             await AwaitStateAsync(node, VotingState.Recovering);
-            await AwaitStatusAsync(node, s => s.Why!.Contains("needs the memory", StringComparison.Ordinal));
+            await AwaitStatusAsync(node, s => s.Why!.Contains("needs the state", StringComparison.Ordinal));
         }
         await ExpectRefusingAsync(votesReachable: 2, 2);
 

@@ -8,7 +8,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Native;
 
-/// <summary>The library's calls, against servers that do what the test says.</summary>
+/// <summary>Tests the client of the native kv739 library against fake servers with scripted responses.</summary>
 public sealed class TextClientTests : IDisposable
 {
     private const int Forever = 120_000;
@@ -122,7 +122,7 @@ public sealed class TextClientTests : IDisposable
     {
         var client = Client(500);
         _servers[0].Answer = "OK [ID] [a]";
-        // The mark comes between the question and the answer.
+        // Mark the server as failed after it has received the request but before it responds.
         _servers[0].BeforeAnswer = () => Mark(client, 0, failed: true);
         Assert.Null(Get(client));
         var heard = _servers[0].Heard.Count;
@@ -152,8 +152,8 @@ public sealed class TextClientTests : IDisposable
     public void What_is_no_answer_is_ignored(string text)
     {
         foreach (var server in _servers)
-            server.Answer = text + "\nOK [ID] [answer]";
-        Assert.Equal("answer", Get(Client()));
+            server.Answer = text + "\nOK [ID] [valid]";
+        Assert.Equal("valid", Get(Client()));
     }
 
     [Fact]
@@ -163,8 +163,8 @@ public sealed class TextClientTests : IDisposable
         foreach (var server in _servers)
             server.AnswersFirstFrom = stranger;
         foreach (var server in _servers)
-            server.Answer = "OK [ID] [stranger]\nOK [ID] [answer]";
-        Assert.Equal("answer", Get(Client()));
+            server.Answer = "OK [ID] [spoofed]\nOK [ID] [valid]";
+        Assert.Equal("valid", Get(Client()));
     }
 
     [Fact]
@@ -221,7 +221,8 @@ public sealed class TextClientTests : IDisposable
         return length < 0 ? null : Encoding.UTF8.GetString(value.AsSpan(0, length));
     }
 
-    // A call that ends before its first wait does asks one server, or none on a machine that was busy meanwhile.
+    // Returns the index of the server that the client contacts first. The call times out before the client moves on to a second
+    // server. On a busy machine, the call may time out before anything is sent, so the loop retries.
     private int FirstAsked(TextClient client)
     {
         var before = _servers.Select(s => s.Heard.Count).ToArray();
@@ -247,7 +248,9 @@ public sealed class TextClientTests : IDisposable
         return client;
     }
 
-    /// <summary>A socket with a thread that notes what comes, and answers if it is told what.</summary>
+    /// <summary>
+    /// A fake UDP server that records every datagram it receives and sends the configured response, if there is one.
+    /// </summary>
     private sealed class FakeServer : IDisposable
     {
         private readonly UdpClient _socket = new(new IPEndPoint(IPAddress.Loopback, 0));
@@ -268,7 +271,10 @@ public sealed class TextClientTests : IDisposable
 
         public byte[] Name => Encoding.ASCII.GetBytes(EndPoint.ToString());
 
-        /// <summary>Datagrams, one a line, with ID for the id that was asked; null: none.</summary>
+        /// <summary>
+        /// Sets the datagrams to respond with, one per line. The text "ID" is replaced with the request ID. If null, the server
+        /// does not respond.
+        /// </summary>
         public string? Answer
         {
             set => _answer = value;
@@ -279,13 +285,19 @@ public sealed class TextClientTests : IDisposable
             set => _beforeAnswer = value;
         }
 
-        /// <summary>So many datagrams are not answered.</summary>
+        /// <summary>Gets or sets the number of initial datagrams to which the server does not respond.</summary>
         public int Deaf { get; set; }
 
-        /// <summary>Sends the first line of the answer.</summary>
+        /// <summary>
+        /// Gets or sets another server whose socket sends the first datagram of each response, so that the datagram has an
+        /// unexpected source address.
+        /// </summary>
         public FakeServer? AnswersFirstFrom { get; set; }
 
-        /// <summary>All that was sent to it so far: what is still in the socket is read before.</summary>
+        /// <summary>
+        /// Gets all datagrams that were sent to this server so far. The getter first waits until the server has drained its
+        /// socket.
+        /// </summary>
         public IReadOnlyList<(string Text, IPEndPoint From)> Heard
         {
             get
@@ -300,7 +312,7 @@ public sealed class TextClientTests : IDisposable
 
         public void Dispose()
         {
-            // Closing a socket does not wake who waits at it.
+            // Send a stop datagram, because closing a socket does not wake a thread that is blocked in Receive.
             using (var socket = new UdpClient(AddressFamily.InterNetwork))
                 socket.Send("end"u8, EndPoint);
             _thread.Join();

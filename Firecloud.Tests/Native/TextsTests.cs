@@ -5,7 +5,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Native;
 
-/// <summary>The library's texts, against what nodes read and write.</summary>
+/// <summary>
+/// Verifies that the text codec of the native kv739 library is compatible with the requests and responses of the server.
+/// </summary>
 public sealed class TextsTests
 {
     [Fact]
@@ -19,11 +21,11 @@ public sealed class TextsTests
             var (key, value) = (Bytes(random, random.Next(1, 129)), Bytes(random, random.Next(10) == 0 ? 2048 : random.Next(50)));
             var id = random.Next(10) == 0 ? ulong.MaxValue : (ulong)random.NextInt64() >> random.Next(63);
             var get = Kv739Request.TryParse(text.AsSpan(0, Texts.WriteGet(text, key, id)));
-            Assert.True(get is { IsPut: false } && get.Key.SequenceEqual(key) && get.Id == id, $"seed {Seed}, {i}");
+            Assert.True(get is { IsPut: false } && get.Key.SequenceEqual(key) && get.Id == id, $"The GET request did not round-trip (seed {Seed}, iteration {i}).");
             var put = Kv739Request.TryParse(text.AsSpan(0, Texts.WritePut(text, key, value, id)));
             Assert.True(
                 put is { IsPut: true } && put.Key.SequenceEqual(key) && put.Value.SequenceEqual(value) && put.Id == id,
-                $"seed {Seed}, {i}"
+                $"The PUT request did not round-trip (seed {Seed}, iteration {i})."
             );
         }
     }
@@ -83,8 +85,8 @@ public sealed class TextsTests
             for (var changes = random.Next(4); changes > 0; changes--)
                 text[random.Next(text.Length)] = "[] 019OFKL\0"u8[random.Next(11)];
             var kind = Texts.Read(text.AsSpan(random.Next(3) == 0 ? random.Next(text.Length) : 0), ulong.MaxValue, out var value);
-            Assert.True(kind == AnswerKind.Done || value.IsEmpty, $"seed {Seed}, {i}");
-            Assert.True(Texts.IsValue(value), $"seed {Seed}, {i}");
+            Assert.True(kind == AnswerKind.Done || value.IsEmpty, $"An unsuccessful response returned a value (seed {Seed}, iteration {i}).");
+            Assert.True(Texts.IsValue(value), $"The parser returned an invalid value (seed {Seed}, iteration {i}).");
         }
     }
 

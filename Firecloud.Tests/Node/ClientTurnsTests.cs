@@ -27,7 +27,7 @@ public class ClientTurnsTests
     public void Machines_take_turns_and_so_do_the_clients_of_each()
     {
         for (var i = 0; i < 6; i++)
-            Come(new Client("a", 1), i); // the first three at once
+            Come(new Client("a", 1), i); // The first three frames are processed immediately, and the rest are queued.
         for (var i = 0; i < 3; i++)
             Come(new Client("a", 2), i);
         for (var i = 0; i < 3; i++)
@@ -63,7 +63,7 @@ public class ClientTurnsTests
         Come(new Client("a", 1), 0, 1000 * Length);
         Assert.False(Come(new Client("a", 1), 1, 1000 * Length));
         _turns.OnFlush();
-        Assert.Empty(Taken()); // longer than all that may wait
+        Assert.Empty(Taken()); // The second frame was dropped because it exceeds the capacity of the queue.
         Assert.True(Come(new Client("a", 1), 2));
     }
 

@@ -18,7 +18,8 @@ public class EarlyRequestsTests
         Assert.Empty(_early.Take(hasQuorum: false, Start + 1900));
         Assert.Equal([first, second], _early.Take(hasQuorum: true, Start + 1900));
         Assert.Empty(_early.Take(hasQuorum: true, Start + 1900));
-        Assert.False(_early.Hold(New(10_000), Start + 1950)); // a quorum that was lost is said at once
+        // After the first quorum, requests are no longer buffered, so that a loss of the quorum is reported immediately.
+        Assert.False(_early.Hold(New(10_000), Start + 1950));
     }
 
     [Fact]
@@ -27,7 +28,7 @@ public class EarlyRequestsTests
         var (impatient, patient) = (New(300), New(10_000));
         Assert.True(_early.Hold(impatient, Start + 100) && _early.Hold(patient, Start + 100));
         Assert.Equal([impatient], _early.Take(hasQuorum: false, Start + 400));
-        Assert.Equal(300, impatient.WaitedMs); // of its own time
+        Assert.Equal(300, impatient.WaitedMs); // The time spent in the buffer counts towards the request's timeout.
         Assert.Equal([patient], _early.Take(hasQuorum: false, Start + EarlyRequests.PatienceMs));
         Assert.False(_early.Hold(New(10_000), Start + EarlyRequests.PatienceMs));
     }

@@ -15,7 +15,7 @@ public class SlowSyncsTests
     {
         var words = _slow.Note(SlowSyncs.SlowMs, 0);
         Assert.Contains("1 syncs", words, StringComparison.Ordinal);
-        Assert.Contains("the longest 100 ms", words, StringComparison.Ordinal);
+        Assert.Contains("the longest took 100 ms", words, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -26,7 +26,7 @@ public class SlowSyncsTests
         Assert.Null(_slow.Note(120, 1_000 + SlowSyncs.SaidEveryMs - 1));
         var words = _slow.Note(110, 1_000 + SlowSyncs.SaidEveryMs);
         Assert.Contains("3 syncs", words, StringComparison.Ordinal);
-        Assert.Contains("the longest 300 ms", words, StringComparison.Ordinal);
+        Assert.Contains("the longest took 300 ms", words, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -35,6 +35,6 @@ public class SlowSyncsTests
         Assert.NotNull(_slow.Note(500, 0));
         var words = _slow.Note(101, 2 * SlowSyncs.SaidEveryMs);
         Assert.Contains("1 syncs", words, StringComparison.Ordinal);
-        Assert.Contains("the longest 101 ms", words, StringComparison.Ordinal);
+        Assert.Contains("the longest took 101 ms", words, StringComparison.Ordinal);
     }
 }

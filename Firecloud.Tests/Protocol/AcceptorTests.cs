@@ -1,4 +1,5 @@
-// AcceptorTests.cs - protocol.md section 4, the replica's side; section 3 on what is heard; section 8 on what is too old.
+// Tests how a replica handles Read, Prepare, Accept and Confirm requests, including unaccepted records (copied by recovery or
+// repair) and the purge watermark. See docs/protocol.md.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -22,7 +23,7 @@ public class AcceptorTests
         var ask = (ReplicaAsk)askValue;
         Assert.NotEqual(ReplicaVerdict.Refused, Ask(ask, Make.Ballot(5)).Verdict);
         Assert.Equal(Make.Ballot(5), _store.GetPromised(0));
-        Assert.True(_store.GetPromised(1).IsNone, "a promise is for one shard");
+        Assert.True(_store.GetPromised(1).IsNone, "A promise must apply to only one shard.");
     }
 
     [Fact]
@@ -36,7 +37,7 @@ public class AcceptorTests
     [Theory]
     [InlineData(4096, 0, false)]
     [InlineData(4097, 0, true)]
-    [InlineData(4097, 2, false)] // the own coordinator
+    [InlineData(4097, 2, false)] // The request comes from the local coordinator.
     public void A_large_value_is_read_by_the_own_coordinator_only(int length, int from, bool isWithheld)
     {
         Accept(Make.Written(Make.Version(1, 1), new string('v', length)));
@@ -49,7 +50,7 @@ public class AcceptorTests
         Assert.Equal(length, Ask(ReplicaAsk.Lookup, Make.Ballot(2)).Stored.Record.Value!.Length);
     }
 
-    // Trap heardabove, from the replica's side: it would say ok to what it does not keep.
+    // Without this check, the replica would acknowledge a record that it does not store. Mutant: heardabove.
     [Fact]
     public void An_accept_below_the_ballot_of_the_own_record_is_refused()
     {
@@ -77,7 +78,7 @@ public class AcceptorTests
         Ask(ReplicaAsk.Confirm, Make.Ballot(5, node: 1));
         var answer = Ask(ask, Make.Ballot(5, node: 0));
         Assert.Equal((ReplicaVerdict.Refused, Make.Ballot(5, node: 1)), (answer.Verdict, answer.Promised));
-        Assert.False(_store.Get(0, Make.Key).Record.Held, "a refused accept keeps nothing");
+        Assert.False(_store.Get(0, Make.Key).Record.Held, "A rejected Accept must not store a record.");
         Assert.NotEqual(ReplicaVerdict.Refused, Ask(ask, Make.Ballot(5, node: 1)).Verdict);
     }
 
@@ -134,7 +135,7 @@ public class AcceptorTests
         Assert.Equal(ReplicaVerdict.TooOld, Accept(Make.Written(Make.Version(1, 5), "v")).Verdict);
         Assert.False(_store.Get(0, Make.Key).Record.Held);
         Assert.Equal(ReplicaVerdict.Ok, Accept(Make.Written(Make.Version(1, 6), "v")).Verdict);
-        // Once the key is held, its own version decides.
+        // Once the key exists, the replica compares against the version of the record and ignores the purge watermark.
         Assert.Equal(ReplicaVerdict.Ok, Accept(Make.Written(Make.Version(1, 4), "v")).Verdict);
     }
 

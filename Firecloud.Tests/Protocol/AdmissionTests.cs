@@ -1,5 +1,5 @@
-// AdmissionTests.cs - what a coordinator believes of those who ask it (protocol.md section 6, rules 8 and 9), and whom their lies
-// can harm.
+// Tests how a coordinator validates requests from untrusted clients, so that a malicious client cannot harm other clients. See
+// the ballot jump limit and the evicted gateway rule in docs/protocol.md.
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Firecloud.Tests.Wire;
@@ -22,7 +22,7 @@ public class AdmissionTests
     private readonly Replicas _replicas = new();
     private ulong _serial;
 
-    // One get was enough: the owner took round 2^62, kept it on disk, and no reader accepts it.
+    // Regression test: a single get made the shard owner persist ballot round 2^62, which no message decoder accepts.
     [Theory]
     [InlineData(Ballot.LastRound, 1)]
     [InlineData(Ballot.LastRound, 2)]
@@ -41,7 +41,7 @@ public class AdmissionTests
         var reply = Assert.Single(Run(node));
         Assert.Equal(ReplyStatus.Invalid, reply.Status);
         Assert.Contains(
-            $"names round {round} of its shard's ballots; a quorum knows of none above {ballot.Round}",
+            $"refers to ballot round {round} of its shard, but a quorum knows of no round above {ballot.Round}",
             reply.Why,
             StringComparison.Ordinal
         );
@@ -49,7 +49,8 @@ public class AdmissionTests
         Assert.All(_replicas.Stores, s => Assert.Equal(ballot, s.GetPromised(0)));
     }
 
-    // A thousand such requests a second would keep every other client's from moving a shard whose owner is gone.
+    // If rejected requests counted towards the takeover rate limit, 1,000 such requests per second would prevent all other
+    // clients from moving a shard whose owner has failed.
     [Fact]
     public void Who_asks_in_vain_that_a_shard_be_moved_keeps_no_other_client_from_it()
     {
@@ -65,7 +66,8 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.OtherBallot, Assert.Single(Run(node)).Status);
     }
 
-    // The holder believes a member, and a get that a Read does not decide is passed on unseen.
+    // The shard owner trusts requests from members, and a get that a quorum read cannot resolve is forwarded without validation.
+    // The forwarded request must therefore omit the client's ballot.
     [Fact]
     public void A_get_that_is_passed_on_names_no_ballot()
     {
@@ -81,7 +83,8 @@ public class AdmissionTests
         Assert.Equal((0, Ballot.None, EntryVersion.None), (to, request.Named, request.Floor));
     }
 
-    // What a client learnt from other owners is believed at once: within the bound nobody is asked.
+    // A client may have learned a ballot from other shard owners. The coordinator accepts a ballot within the ballot jump limit
+    // without querying the replicas.
     [Fact]
     public void A_ballot_that_may_be_is_believed_without_a_question()
     {
@@ -93,7 +96,8 @@ public class AdmissionTests
         Assert.Equal(named.Round + 1, Held(node).Round);
     }
 
-    // This node was away while others owned the shard more than a thousand times: a quorum knows, and the client is right.
+    // This node was offline while the shard changed owners more than 1,000 times. The client's ballot is valid, and a quorum can
+    // confirm that.
     [Fact]
     public void A_client_that_knows_more_than_the_coordinator_is_believed_when_a_quorum_has_been_asked()
     {
@@ -110,7 +114,8 @@ public class AdmissionTests
         Assert.Equal(5001ul, Held(node).Round);
     }
 
-    // A restore begins far above what the old cluster gave.
+    // A restored cluster starts with ballots far above those of the original cluster, so members must be able to exceed the
+    // ballot jump limit.
     [Fact]
     public void Who_has_the_members_secret_lifts_a_shard_as_far_as_leaves_rounds_for_ever()
     {
@@ -137,7 +142,8 @@ public class AdmissionTests
         Assert.Equal(2ul, Assert.Single(Run(node)).Id.Number);
     }
 
-    // Versions show the boot to everybody. Who knew a node's number could write a record that says: this node's next put is done.
+    // The boot ID is visible in every version. A client that knew the ID of a node's gateway could forge a deduplication entry
+    // that marks the node's next put as already applied.
     [Fact]
     public void The_number_of_a_nodes_gateway_is_not_its_boot()
     {
@@ -156,7 +162,8 @@ public class AdmissionTests
         var bad = Make.Request(2, Make.Put("b"), ballot) with { Invalid = "It is too large." };
         Ask(node, Client, 1, Make.Request(1, Make.Put("a"), ballot), bad, Make.Request(3, Make.Put("c"), ballot));
         var output = node.Flush();
-        // In a frame of its own: a gateway that does not know this answer yet drops nothing else with it.
+        // The rejection is sent in a separate frame, so that an older gateway that cannot decode the Invalid status loses no
+        // other replies.
         Assert.Equal(
             (2ul, "It is too large."),
             output.ToGateway.Select(g => Assert.Single(g.Batch.Replies)).Select(r => (r.Id.Number, r.Why)).Single()
@@ -164,7 +171,7 @@ public class AdmissionTests
         Assert.Equal([2ul, 1, 3], Run(node, output).Select(r => r.Id.Number));
     }
 
-    // A flood of numbers made the owner give up every shard, with all that was under way.
+    // Regression test: a flood of gateway IDs made the owner step down from every shard and abort all in-flight requests.
     [Fact]
     public void A_flood_of_gateways_takes_no_ballot_and_no_place_of_others()
     {
@@ -175,13 +182,15 @@ public class AdmissionTests
         {
             node.OnRequests(new RequestBatch(1000 + i, 1, [Make.Request(i, Operation.Get, ballot)]), "flood", Client);
         }
-        Ask(node, Member, 2, Make.Request(2, Make.Put("late"), ballot)); // its order is known
+        // This batch is ignored because the coordinator still remembers the gateway's last sequence number.
+        Ask(node, Member, 2, Make.Request(2, Make.Put("late"), ballot));
         Ask(node, Member, 3, Make.Request(3, Make.Put("b"), ballot));
         Assert.Equal([1ul, 3], Run(node).Where(r => r.Id.Client == Make.Id(0).Client && r.Kept).Select(r => r.Id.Number));
         Assert.Equal(ballot, Held(node));
     }
 
-    // Rule 9: one more round trip once, as for every new gateway that knows no ballot yet; then all shards are open to it.
+    // Under the evicted gateway rule, the gateway needs one extra round trip, like any new gateway that knows no ballot yet.
+    // Afterwards the gateway can write to all shards.
     [Fact]
     public void A_gateway_whose_order_may_have_been_forgotten_shows_when_a_request_was_sent()
     {
@@ -198,7 +207,8 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(Run(node)).Status);
     }
 
-    // After a restore its floor lies above the ballot that it names. It was told to come again for ever.
+    // Regression test: after a restore, the gateway's floor (its highest known chosen version) is above the ballot in its
+    // request, and the gateway was asked to retry indefinitely.
     [Fact]
     public void A_gateway_whose_order_may_have_been_forgotten_is_served_after_a_restore()
     {
@@ -217,7 +227,7 @@ public class AdmissionTests
         Assert.Equal(ReplyStatus.Done, Assert.Single(Run(node)).Status);
     }
 
-    // Its second attempt may wait for a Lookup then: it has no version yet.
+    // The second attempt of an evicted gateway may still be waiting for a Prepare, and therefore has no version yet.
     [Fact]
     public void An_order_that_is_forgotten_before_the_first_version_is_given_is_forgotten_too()
     {
@@ -226,7 +236,7 @@ public class AdmissionTests
         Assert.NotEqual(0ul, table.Use(2, Client, "there", 0).KnownFrom);
     }
 
-    // Whatever a client says, what the owner sends because of it can be written and read, by everybody.
+    // For any client input, every member must be able to encode and decode the messages that the shard owner sends as a result.
     [Fact]
     public void Nothing_that_a_client_says_ends_up_in_a_frame_that_cant_be_read()
     {
@@ -272,7 +282,7 @@ public class AdmissionTests
         return node;
     }
 
-    // The ballot that the node holds, which a quorum has promised.
+    // Returns the ballot that the node owns, which a quorum has promised.
     private Ballot Held(Coordinator node)
     {
         node.OnRequests(
@@ -286,7 +296,7 @@ public class AdmissionTests
     private static void Ask(Coordinator node, Requester from, ulong serial, params Request[] requests) =>
         node.OnRequests(new RequestBatch(NodesNumber, serial, requests), "there", from);
 
-    // Until nothing is on its way: what gateways are told.
+    // Delivers messages until none is in flight, and returns the replies sent to gateways.
     private List<Reply> Run(Coordinator node, CoordinatorOutput? output = null)
     {
         var replies = new List<Reply>();

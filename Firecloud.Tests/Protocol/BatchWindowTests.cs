@@ -14,9 +14,9 @@ public sealed class BatchWindowTests
         Assert.True(window.IsOpen);
         window.Sent(5, 0);
         Assert.False(window.IsOpen);
-        window.Answered(0); // of an earlier batch
+        window.Answered(0); // This response belongs to an earlier batch.
         Assert.False(window.IsOpen);
-        window.Answered(4); // the first batch's last
+        window.Answered(4); // This response belongs to the last item of the first batch.
         Assert.True(window.IsOpen);
     }
 
@@ -67,9 +67,9 @@ public sealed class BatchWindowTests
         proposer.Submit(Make.Request(2, Operation.Get, mode: RequestMode.Any), this);
         proposer.Submit(Make.Request(3, Operation.Get, mode: RequestMode.Any), this);
         Assert.Empty(Questions(proposer));
-        proposer.OnAnswer(Held(2, first)); // one vote
+        proposer.OnAnswer(Held(2, first)); // The responses now total one vote.
         Assert.Empty(Questions(proposer));
-        proposer.OnAnswer(Held(0, first)); // and two
+        proposer.OnAnswer(Held(0, first)); // The responses now total three votes, which is a quorum.
         Assert.Equal(2, Questions(proposer).Length);
     }
 
@@ -96,7 +96,7 @@ public sealed class BatchWindowTests
         Assert.Equal(2, outbox.TakeToAll(0).Length);
         outbox.ToAll.Add(Drop());
         Assert.Empty(outbox.TakeToAll(0));
-        outbox.Window.Answered(6); // late, and of an earlier batch
+        outbox.Window.Answered(6); // This late response belongs to an earlier batch.
         Assert.Empty(outbox.TakeToAll(0));
         outbox.Window.Answered(7);
         Assert.Single(outbox.TakeToAll(0));
@@ -107,7 +107,7 @@ public sealed class BatchWindowTests
     private static ReplicaAnswer Held(int from, ReplicaItem item) =>
         new(from, 1, 100, new Lives(4), [ReplicaAnswerItem.Held(item.Round, StoredRecord.None, default)]);
 
-    // A get does not wait for the syncs of puts, nor a put for gets.
+    // Gets must not wait for the disk syncs of puts, and puts must not wait for gets.
     [Fact]
     public void Questions_and_writes_do_not_wait_for_each_other()
     {

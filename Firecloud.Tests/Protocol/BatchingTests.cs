@@ -1,4 +1,4 @@
-// BatchingTests.cs - batches are cut into parts of about one size, in order, losing nothing.
+// Tests that batches are split into parts of bounded size, in order and without losing items.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -19,7 +19,7 @@ public class BatchingTests
             var parts = Batching.Cut(request, 1024).ToList();
             Assert.Equal(request.Items.Select(i => i.Round), parts.SelectMany(p => p.Items).Select(i => i.Round));
             Assert.All(parts, p => Assert.InRange(p.Items.Sum(SizeOf), 1, 1024));
-            // No part could have taken the first item of the next one.
+            // Each part is full, so the first item of the next part would not have fit.
             for (var i = 1; i < parts.Count; i++)
                 Assert.True(parts[i - 1].Items.Sum(SizeOf) + SizeOf(parts[i].Items[0]) > 1024);
         }

@@ -4,12 +4,15 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>Who changes the members may die at any moment, and operators may come at one time: protocol.md section 9.</summary>
+/// <summary>
+/// Tests that a reconfiguration survives a crash of the coordinating member at any step, and concurrent admin commands. See the
+/// reconfiguration section of docs/protocol.md.
+/// </summary>
 public class ConfigurationDriverTests
 {
     [Theory]
     [InlineData(false)]
-    [InlineData(true)] // what it asked for last was done, and nobody heard of it
+    [InlineData(true)] // The last request before the crash was applied, but its response was lost.
     public void Whenever_the_driver_dies_the_next_one_goes_on(bool isDone)
     {
         var dies = 0;
@@ -21,7 +24,7 @@ public class ConfigurationDriverTests
             cluster.RunToTheEnd();
             hasDied = cluster.Whole != 0b1111;
             var votes = Enumerable.Range(0, 4).Select(i => cluster.Adopted.Configuration.Votes[i]);
-            // Where it died before the order was decided, nothing was changed.
+            // If the member crashed before the command was committed, the votes are unchanged.
             Assert.Equal(cluster.Adopted.Configuration.Epoch == 1 ? [2, 1, 1, 1] : [1, 1, 2, 1], votes);
         } while (hasDied);
         Assert.InRange(dies, 8, 100);
@@ -34,14 +37,15 @@ public class ConfigurationDriverTests
         var told = new List<bool?>();
         cluster.Order(1, new MemberRequest(MemberOrder.MoveMaster, "b:1", ""), told.Add);
         cluster.Order(2, new MemberRequest(MemberOrder.Remove, "d:1", ""), told.Add);
-        cluster.AnswerAll(1); // both have read what there is
+        cluster.AnswerAll(1); // Both reconfigurators read the current configuration before either one writes.
         cluster.AnswerAll(2);
         cluster.RunToTheEnd();
         Assert.Equal([true, false], told.OrderDescending());
         Assert.Equal(1, cluster.Adopted.Configuration.Votes[3]);
     }
 
-    // Drivers of four members, and the key that holds the record. Everybody adopts what is decided at once.
+    // Simulates the reconfigurators of four members and the key that stores the configuration. All members install a committed
+    // configuration immediately.
     private sealed class Cluster
     {
         private readonly ConfigurationDriver[] _drivers;
@@ -79,8 +83,8 @@ public class ConfigurationDriverTests
         {
             for (var quiet = 0; quiet < 3; quiet++)
             {
-                Assert.True(_nowMs < 1_000_000, $"It does not end: {Adopted}");
-                _nowMs += 10_000; // whatever waits for a time has waited for it
+                Assert.True(_nowMs < 1_000_000, $"The reconfiguration did not finish. Current configuration: {Adopted}");
+                _nowMs += 10_000; // Advance the clock far enough for all pending delays to elapse.
                 var before = Adopted;
                 for (var place = 0; place < 4; place++)
                 {
@@ -100,7 +104,8 @@ public class ConfigurationDriverTests
             foreach (var request in driver.Requests.ToArray())
             {
                 driver.Requests.Remove(request);
-                var dies = place == 0 && ++_answered == DiesAfter; // the master's, which works first
+                // Member 0 crashes because it is the master, whose reconfigurator acts first.
+                var dies = place == 0 && ++_answered == DiesAfter;
                 if (dies)
                     Whole &= ~(1u << place);
                 if (dies && !IsLastDone)

@@ -1,4 +1,4 @@
-// ConfigurationTests.cs - protocol.md section 5, last paragraph (who is preferred as owner), and what a configuration refuses.
+// Tests the validation of a configuration and the order in which members are preferred as shard owners (see docs/protocol.md).
 using Firecloud.Protocol;
 using Xunit;
 
@@ -24,7 +24,7 @@ public class ConfigurationTests
                 Assert.Equal(0, ranks[configuration.Votes.Master]);
             first.Add(Array.IndexOf(ranks, configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0));
         }
-        // The shards spread over all but the master.
+        // Apart from the master, every member is the first choice for at least one shard.
         Assert.Equal(votes.Length - (configuration.Votes.Master >= 0 && votes.Length > 1 ? 1 : 0), first.Count);
     }
 
@@ -51,14 +51,14 @@ public class ConfigurationTests
     public void What_does_not_fit_together_is_refused_with_a_remedy()
     {
         Member[] two = [new("a", 1), new("b", 1)];
-        Refused("2 members and 3 votes were given; give one vote count per member", () =>
+        Refused("has 2 members but 3 vote counts. Specify one vote count per member", () =>
             new Configuration(two, new Votes([1, 1, 1]), 1)
         );
-        Refused("Two members have the address a:1; every member needs its own", () =>
+        Refused("Two members have the address a:1. Each member needs a unique address", () =>
             new Configuration([two[0], two[0]], new Votes([1, 1]), 1)
         );
-        Refused("0 shards were given; 1 to 65536", () => new Configuration(two, new Votes([1, 1]), 0));
-        Refused("65537 shards were given; 1 to 65536", () => new Configuration(two, new Votes([1, 1]), 65537));
+        Refused("The shard count is 0, but it must be between 1 and 65536", () => new Configuration(two, new Votes([1, 1]), 0));
+        Refused("The shard count is 65537, but it must be between 1 and 65536", () => new Configuration(two, new Votes([1, 1]), 65537));
 
         static void Refused(string message, Func<Configuration> create) =>
             Assert.Contains(message, Assert.Throws<ArgumentException>(create).Message, StringComparison.Ordinal);
@@ -71,7 +71,7 @@ public class ConfigurationTests
         for (var i = 0; i < 64_000; i++)
             counts[new Key($"key {i}").Shard(64)]++;
         Assert.All(counts, c => Assert.InRange(c, 850, 1150));
-        // On the wire and on disk for the life of a cluster: these numbers may never change.
+        // Shard numbers are part of the wire and disk formats, so these values must never change.
         Assert.Equal((182, 224, 112), (Shard("a"), Shard("greeting"), Shard("k")));
 
         static int Shard(string key) => new Key(key).Shard(256);

@@ -1,4 +1,5 @@
-// CoordinatorTests.cs - gateway order, passing on, batches: Protocol/Coordinator, and several of them wired together in memory.
+// Tests request ordering, forwarding and batching in the Coordinator, both alone and in an in-memory cluster of four
+// coordinators.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -24,7 +25,7 @@ public class CoordinatorTests
         Assert.All(batch.Replies, r => Assert.Equal(ReplyStatus.OtherBallot, r.Status));
     }
 
-    // Trap reordered: a batch that comes after a later one of its gateway is not run.
+    // A batch is not executed if a later batch from the same gateway has already arrived. Mutant: reordered.
     [Fact]
     public void Batches_of_one_gateway_are_run_in_the_order_sent_or_not_at_all()
     {
@@ -37,12 +38,12 @@ public class CoordinatorTests
         Assert.Equal([1ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
         node.OnRequests(Batch(6, Make.Request(3, Make.Put("c"))), "there");
         Assert.Equal([3ul], Assert.Single(node.Flush().ToGateway).Batch.Replies.Select(r => r.Id.Number));
-        // Another gateway has its own order.
+        // Sequence numbers are tracked separately for each gateway.
         node.OnRequests(new RequestBatch(999, 1, [Make.Request(4, Make.Put("d"))]), "elsewhere");
         Assert.Equal("elsewhere", Assert.Single(node.Flush().ToGateway).Gateway);
     }
 
-    // A node that starts again has promised its own earlier ballots: below them its writes would be refused.
+    // A restarted node has already promised its earlier ballots, so its replica would reject writes with a lower ballot.
     [Fact]
     public void The_first_ballot_is_above_what_the_own_replica_has_promised()
     {
@@ -101,7 +102,7 @@ public class CoordinatorTests
         );
         var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
         Assert.Equal(("there", ReplyStatus.OtherBallot), ((string)gateway, replies.Replies[0].Status));
-        // A second reply to it finds nobody.
+        // A duplicate reply is ignored because the forwarded request is no longer pending.
         node.OnReplies(
             new ReplyBatch(
                 0,
@@ -127,14 +128,14 @@ public class CoordinatorTests
         Assert.Single(node.Flush().ToCoordinator);
         node.SetReachable(0b0111);
         Assert.Empty(node.Flush().ToGateway);
-        // It may have run there, so the gateway goes on with a further attempt, not with the same one.
+        // The owner may have executed the request, so the gateway must start a new attempt instead of resending the same attempt.
         node.SetReachable(0b0110);
         var (gateway, replies) = Assert.Single(node.Flush().ToGateway);
         Assert.Equal(
             ("there", 1ul, 1, ReplyStatus.Deposed),
             ((string)gateway, replies.Replies[0].Id.Number, replies.Replies[0].Attempt, replies.Replies[0].Status)
         );
-        // A late reply finds nobody, and nothing is told twice.
+        // A late reply is ignored, and the gateway is not notified twice.
         node.OnReplies(
             new ReplyBatch(
                 0,
@@ -199,7 +200,7 @@ public class CoordinatorTests
         Assert.Equal(0, node.Proposer.ShardsHeld);
     }
 
-    // An idle node has no other inputs than its ticks.
+    // An idle node receives only timer ticks, so the tick interval must not be mistaken for a process pause.
     [Fact]
     public void Ticks_that_are_far_apart_are_no_pause()
     {
@@ -262,7 +263,8 @@ public class CoordinatorTests
             Assert.Null(mesh.Run(i, Operation.Get).Value);
     }
 
-    // Else a request whose id was claimed at this node would be unknown where others have written the key five times since.
+    // Otherwise, a request whose ID was allocated at this node would have an unknown outcome once other gateways had written the
+    // key five times.
     [Fact]
     public void An_owners_own_gateway_knows_what_was_chosen_for_the_others()
     {
@@ -290,10 +292,10 @@ public class CoordinatorTests
             var done = results.Count(r => r.Kind == ResultKind.Done);
             var unknown = results.Count(r => r.Kind == ResultKind.Unknown);
             var numbers = results.Where(r => r.Kind == ResultKind.Done).Select(r => r.Number).ToList();
-            Assert.True(numbers.Distinct().Count() == numbers.Count, $"seed {seed}: a number was given twice");
+            Assert.True(numbers.Distinct().Count() == numbers.Count, $"seed {seed}: two increments returned the same value");
             var text = Make.Text(mesh.Run(0, Operation.Get).Value);
             var sum = int.Parse(text ?? "0", System.Globalization.CultureInfo.InvariantCulture);
-            Assert.True(sum >= done && sum <= done + unknown, $"seed {seed}: {sum}, {done} done, {unknown} unknown");
+            Assert.True(sum >= done && sum <= done + unknown, $"seed {seed}: the counter is {sum} after {done} successful increments and {unknown} with an unknown outcome");
         }
     }
 
@@ -309,7 +311,8 @@ public class CoordinatorTests
 
     private static RequestBatch Batch(ulong serial, params Request[] requests) => new(55, serial, requests);
 
-    // Four coordinators and their replicas; with a seed, messages are delivered in a random order (but in order per pair).
+    // Connects four coordinators and their replicas in memory. With a nonzero seed, messages are delivered in random order, but
+    // FIFO for each pair of nodes.
     private sealed class Mesh
     {
         private readonly Replicas _replicas = new();

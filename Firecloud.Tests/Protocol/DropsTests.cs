@@ -1,4 +1,4 @@
-// DropsTests.cs - when an owner has a tombstone dropped (protocol.md section 8): Protocol/Drops.
+// Tests when a shard owner purges a tombstone from the replicas. See tombstone purging in docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -98,7 +98,7 @@ public class DropsTests
         Assert.False(replicas.Stores[0].Get(0, Make.Key).Record.Held);
         owner.Proposer.Refresh(Make.Key, isTombstone: true);
         owner.Flush();
-        owner.Deliver(0, 1); // a quorum without the member
+        owner.Deliver(0, 1); // These replicas form a quorum without the member that missed the purge.
         owner.Settle();
         Assert.All(replicas.Stores, s => Assert.False(s.Get(0, Make.Key).Record.Held));
         Assert.Single(replicas.Stores.Select(s => s.GetDropped(0)).Distinct());

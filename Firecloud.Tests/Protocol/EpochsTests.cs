@@ -1,4 +1,4 @@
-// EpochsTests.cs - checks the bounds that docs/runbook.md states under "Fencing tokens after data loss".
+// Verifies the bounds that docs/runbook.md states under "Fencing tokens after data loss".
 using CsCheck;
 using Firecloud.Protocol;
 using Xunit;

@@ -1,5 +1,7 @@
-// FloodTests.cs - keys and numbers that somebody made so that they all hash alike. Everybody knows the hash that places keys
-// (XXH3 without a secret): a part of a key that equals the hash's own constant makes it deaf for the eight bytes behind.
+// Tests the defenses against hash flooding, in which an attacker crafts keys or IDs that all have the same hash.
+//
+// Keys are placed with unkeyed XXH3, so anyone can compute collisions. If eight bytes of a key equal an internal XXH3 constant,
+// the following eight bytes do not affect the hash.
 using System.Buffers.Binary;
 using System.Reflection;
 using Firecloud.Actors.Storage;
@@ -39,7 +41,8 @@ public sealed class FloodTests
         static ulong Alike(int i) => (ulong)i << 32 | (uint)i;
     }
 
-    // A page that went through the whole leaf held up votes for as long.
+    // Regression test: reading one scan page iterated over the entire Merkle tree leaf, which blocked the replica from voting in
+    // the meantime.
     [Fact]
     public void A_page_goes_through_no_more_of_a_leaf_than_it_holds()
     {
@@ -52,8 +55,8 @@ public sealed class FloodTests
         Assert.Equal(page.Entries[^1].Key, page.UpTo.Key);
     }
 
-    // Keys that differ in their last byte only, and by which the place in a leaf is found: a search that went through all of them
-    // would be found by the time alone, so it is the places that are counted.
+    // The keys differ only in their last byte. The test counts distinct hash codes because a linear search through the leaf could
+    // otherwise be detected only by timing.
     [Fact]
     public void Keys_of_one_leaf_have_places_of_their_own_in_memory()
     {
@@ -61,7 +64,8 @@ public sealed class FloodTests
         Assert.InRange(places, 250, 256);
     }
 
-    // One answer with all of it was longer than the longest frame, and what came with it was never caught up either.
+    // Regression test: the response for the entire leaf exceeded the maximum frame size, so neither that leaf nor the other
+    // leaves in the response were ever repaired.
     [Fact]
     public void A_leaf_that_fits_into_no_answer_is_caught_up_part_by_part_and_others_with_it()
     {
@@ -167,7 +171,7 @@ public sealed class FloodTests
         public override int GetHashCode() => 1;
     }
 
-    /// <summary>Counts the keys that a store lists.</summary>
+    /// <summary>A store proxy that counts the keys that the store lists.</summary>
     public class Counting : DispatchProxy
     {
         internal IRecordStore Store { get; set; } = null!;

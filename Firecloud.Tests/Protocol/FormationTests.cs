@@ -1,4 +1,5 @@
-// FormationTests.cs - protocol.md section 7, last paragraph: a cluster begins once, with all members there and empty.
+// Tests cluster bootstrap. A cluster is bootstrapped only once, when all members are reachable and have empty stores. See
+// docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -18,7 +19,7 @@ public class FormationTests
         Greet(0, 1);
         Greet(0, 2);
         Assert.All(_nodes, n => Assert.Equal((NodeState.Waiting, 0ul), (n.State, n.ClusterId)));
-        Assert.Contains("waiting for node 3", _nodes[0].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("Waiting for node 3", _nodes[0].WhyNotVoting(Name), StringComparison.Ordinal);
         Greet(0, 3);
         Assert.Equal((NodeState.Voting, 1000ul), (_nodes[0].State, _nodes[0].ClusterId));
         Assert.Equal([10ul, 11, 12, 13], _nodes[0].Founders);
@@ -50,7 +51,7 @@ public class FormationTests
         _nodes[2] = Node(2, kept);
         Greet(2, 1);
         Assert.Equal((NodeState.Asking, 1000ul, 0b0010u), (_nodes[2].State, _nodes[2].ClusterId, _nodes[2].Voting));
-        Assert.Contains("silent: node 0, node 3.", _nodes[2].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("No response from: node 0, node 3.", _nodes[2].WhyNotVoting(Name), StringComparison.Ordinal);
         Greet(2, 3);
         Assert.Equal((NodeState.Voting, null), (_nodes[2].State, _nodes[2].WhyNotVoting(Name)));
         _nodes[2] = Node(2, kept with { IsRecovering = true });
@@ -64,12 +65,12 @@ public class FormationTests
             Greet(0, i);
         Greet(1, 0);
         Greet(2, 0, kept: false);
-        _nodes[2] = Node(2, 12); // the same folder
+        _nodes[2] = Node(2, 12); // The node restarts with the same data directory.
         Greet(2, 1);
         Assert.Equal((NodeState.Asking, 1000ul), (_nodes[2].State, _nodes[2].ClusterId));
         Greet(2, 3);
         Assert.Equal((NodeState.Voting, 1000ul), (_nodes[2].State, _nodes[2].ClusterId));
-        // And so has the founder itself: it joins the cluster that it founded.
+        // The bootstrap node also loses no state in a restart, and rejoins the cluster that it created.
         _nodes[0] = Node(0, 10, cluster: 2000);
         Greet(0, 1);
         Assert.Equal((NodeState.Voting, 1000ul), (_nodes[0].State, _nodes[0].ClusterId));
@@ -82,9 +83,9 @@ public class FormationTests
         _nodes[3] = Node(3, new StoreIdentity(13) { ClusterId = 2000, Founders = [10, 11, 12, 13] });
         Greet(3, 0);
         Greet(0, 3);
-        Assert.Contains("node 0 started with other", _nodes[3].WhyNotVoting(Name), StringComparison.Ordinal);
-        Assert.Contains("of cluster 7d0", _nodes[3].WhyNotVoting(Name), StringComparison.Ordinal);
-        Assert.Contains("node 3 started with other", _nodes[0].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("node 0 started with different", _nodes[3].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("belongs to cluster 7d0", _nodes[3].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("node 3 started with different", _nodes[0].WhyNotVoting(Name), StringComparison.Ordinal);
         Assert.Equal((0u, 0u), (_nodes[3].Voting, _nodes[0].Voting & 0b1000));
     }
 
@@ -92,13 +93,13 @@ public class FormationTests
     public void A_failed_store_ends_the_vote_for_good()
     {
         Form();
-        _nodes[1].OnStoreFailed("no sync.");
+        _nodes[1].OnStoreFailed("The sync failed.");
         _nodes[1].OnRecovered(null);
         _nodes[1].OnKept();
         Greet(1, 2);
         Greet(0, 1);
         Assert.Equal((NodeState.StoreFailed, 0u), (_nodes[1].State, _nodes[0].Voting & 0b0010));
-        Assert.Contains("no sync.", _nodes[1].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("The sync failed.", _nodes[1].WhyNotVoting(Name), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -125,7 +126,7 @@ public class FormationTests
             }
         }
         Assert.All(_nodes, n => Assert.Equal(NodeState.Waiting, n.State));
-        Assert.Contains("Waiting for node 0, which founds", _nodes[1].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("Waiting for node 0 to bootstrap", _nodes[1].WhyNotVoting(Name), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -150,7 +151,7 @@ public class FormationTests
             Greet(other, member);
         }
         Assert.Equal((NodeState.LostMemory, 1000ul), (_nodes[member].State, _nodes[member].ClusterId));
-        Assert.Contains("has lost its memory", _nodes[member].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("has lost its state", _nodes[member].WhyNotVoting(Name), StringComparison.Ordinal);
         Assert.All(_nodes, n => Assert.Equal(15u & ~(1u << member), n.Voting));
     }
 
@@ -174,7 +175,7 @@ public class FormationTests
             Greet(0, i);
         Assert.Equal((NodeState.Waiting, 0b0100u), (_nodes[0].State, _nodes[0].Misfits));
         Assert.Contains(
-            "node 2 started with other members, votes or shards",
+            "node 2 started with different members, votes or shards",
             _nodes[0].WhyNotVoting(Name),
             StringComparison.Ordinal
         );
@@ -204,7 +205,7 @@ public class FormationTests
     {
         _nodes[1].OnWelcome(new Welcome(0, 10, HelloMemory: 5, Settings, 4444, [10, 5, 12, 13], true, false));
         Assert.Equal((NodeState.Waiting, 0ul, 0u), (_nodes[1].State, _nodes[1].ClusterId, _nodes[1].Voting));
-        // An answer that claims to come from the node itself is no better.
+        // A heartbeat response that claims to come from the local node is also ignored.
         _nodes[1].OnWelcome(new Welcome(1, 11, 11, Settings, 4444, [10, 11, 12, 13], true, false));
         Assert.Equal(NodeState.Waiting, _nodes[1].State);
     }
@@ -241,7 +242,7 @@ public class FormationTests
             _nodes[from].OnKept();
     }
 
-    // All members see the founder's cluster, or only some of them.
+    // Bootstraps the cluster and propagates the cluster ID to the members up to the given index.
     private void Form(int upTo = 3)
     {
         for (var i = 1; i < 4; i++)

@@ -1,5 +1,4 @@
-// GatewayAnswerTests.cs - protocol.md section 1: done, refused (certainly not done), unknown; and which of them a gateway may
-// say.
+// Tests which result a gateway returns for an operation: done, refused (definitely not applied) or unknown. See docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -62,7 +61,7 @@ public class GatewayAnswerTests
         );
     }
 
-    // Trap loosenno.
+    // An earlier or later attempt could still be applied unless the failed condition is stored in the record. Mutant: loosenno.
     [Fact]
     public void A_no_that_no_record_keeps_is_not_believed_once_there_was_a_second_attempt()
     {
@@ -118,7 +117,7 @@ public class GatewayAnswerTests
         GatewayBench.AssertUnknown(put);
         GatewayBench.AssertRefused(get, RefusalReason.Cancelled);
         Assert.Equal(0, _bench.Gateway.Pending);
-        // A twin that is not under way cancels nothing.
+        // Cancelling a completed call does not affect an identical pending call.
         var other = _bench.Submit(Make.Put("v"));
         _bench.Gateway.Cancel(put);
         Assert.False(other.Task.IsCompleted);
@@ -156,7 +155,7 @@ public class GatewayAnswerTests
         bench.Reply(bench.Sent(), ReplyStatus.NoQuorum, votes: 2);
         GatewayBench.AssertRefused(call, RefusalReason.NoQuorum);
         Assert.Equal((2, 3), (GatewayBench.ResultOf(call).VotesReachable, GatewayBench.ResultOf(call).VotesNeeded));
-        Assert.Contains("2 of 3 votes needed", GatewayBench.ResultOf(call).Message, StringComparison.Ordinal);
+        Assert.Contains("only 2 of the 3 required votes", GatewayBench.ResultOf(call).Message, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -195,7 +194,7 @@ public class GatewayAnswerTests
         GatewayBench.AssertRefused(call, RefusalReason.DiskFull);
         Assert.Equal((2, 3), (GatewayBench.ResultOf(call).VotesReachable, GatewayBench.ResultOf(call).VotesNeeded));
         Assert.Contains(
-            "Disks are full: members with only 2 of 3",
+            "Disks are full: the members with free space have only 2 of the 3",
             GatewayBench.ResultOf(call).Message,
             StringComparison.Ordinal
         );
@@ -332,7 +331,8 @@ public class GatewayAnswerTests
     public void A_client_asks_again_when_a_quorum_may_be_back()
     {
         var call = _bench.Submit(Make.Put("v"), timeoutMs: 60_000);
-        _bench.Reply(_bench.Sent(), ReplyStatus.Deposed); // it may have run, so it is not given up
+        // The put may have been applied, so the gateway cannot refuse it.
+        _bench.Reply(_bench.Sent(), ReplyStatus.Deposed);
         for (var i = 0; i < 4; i++)
             _bench.Reply(_bench.Sent(), ReplyStatus.NoQuorum, votes: 2);
         Assert.False(call.Task.IsCompleted);

@@ -1,4 +1,5 @@
-// GatewayAttemptTests.cs - protocol.md section 6: attempts, ballots named, floors, and whom a gateway asks.
+// Tests how a gateway retries requests: attempt numbers, the first-attempt ballot, the floor (the highest version known to be
+// chosen) and the choice of coordinator. See at-most-once execution in docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -30,7 +31,7 @@ public class GatewayAttemptTests
         _bench.Reply(first, ReplyStatus.OtherBallot, Held);
         var again = _bench.Sent();
         Assert.Equal((0, 1, Held), (again.To, again.Request.Attempt, again.Request.Named));
-        // The next request names it at once.
+        // The gateway caches the ballot, so the next request includes the ballot from the start.
         _bench.Submit(Make.Put("v"));
         Assert.Equal(Held, _bench.Sent().Request.Named);
     }
@@ -64,7 +65,7 @@ public class GatewayAttemptTests
         _bench.Gateway.OnAnnouncement(0, new Announcement(0, Make.Ballot(9), Make.Version(9, 5)));
         _bench.Pass(1100);
         var second = _bench.Sent();
-        Assert.Equal(1, second.To); // not the one that did not answer
+        Assert.Equal(1, second.To); // The retry avoids the member that did not respond.
         Assert.Equal(
             (first.Id, 2, first.Named, first.Floor),
             (second.Request.Id, second.Request.Attempt, second.Request.Named, second.Request.Floor)
@@ -193,7 +194,8 @@ public class GatewayAttemptTests
         Assert.Equal(3, _bench.Sent().Request.Attempt);
     }
 
-    // Who does not reach all may not reach the holder: then requests may be passed on, and may overtake each other.
+    // A gateway that cannot reach every member may be unable to reach the shard owner. Its requests may then be forwarded, so
+    // attempts can arrive out of order.
     [Fact]
     public void With_a_member_out_of_reach_requests_may_be_passed_on_and_need_a_strictly_higher_ballot_from_then_on()
     {

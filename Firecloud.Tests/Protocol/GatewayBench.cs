@@ -1,4 +1,4 @@
-// GatewayBench.cs - one gateway without any coordinators: the test reads what it sends and writes the replies by hand.
+// A test harness for a single gateway without coordinators. The test inspects the outgoing requests and supplies the replies.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -27,7 +27,10 @@ internal sealed class GatewayBench
 
     public void Pass(int ms) => Gateway.OnTick(Now += ms);
 
-    /// <summary>The only request sent since the last call, and to whom.</summary>
+    /// <summary>
+    /// Asserts that the gateway sent exactly one request since the last call, and returns that request with the index of the
+    /// target member.
+    /// </summary>
     public (int To, Request Request) Sent()
     {
         var sent = AllSent();
@@ -93,10 +96,10 @@ internal sealed class GatewayBench
             }
         );
 
-    /// <summary>The answer; fails if there is none yet.</summary>
+    /// <summary>Returns the result of the call, and fails the test if the call has not completed.</summary>
     public static OperationResult ResultOf(PendingCall call)
     {
-        Assert.True(call.Task.IsCompleted, "not answered yet");
+        Assert.True(call.Task.IsCompleted, "The call has not completed.");
         return call.Task.GetAwaiter().GetResult();
     }
 
@@ -111,6 +114,6 @@ internal sealed class GatewayBench
     {
         var result = ResultOf(call);
         Assert.Equal(ResultKind.Unknown, result.Kind);
-        Assert.Contains("Get the key before you try again", result.Message, StringComparison.Ordinal);
+        Assert.Contains("Read the key before retrying", result.Message, StringComparison.Ordinal);
     }
 }

@@ -1,4 +1,4 @@
-// HashTests.cs - hashes as values, their changes, bits and digests.
+// Tests Redis-style hash values and their field updates, as well as bit updates and value digests.
 using Firecloud.Protocol;
 using Xunit;
 using Record = Firecloud.Protocol.Record;
@@ -143,7 +143,7 @@ public class HashTests
 
     [Fact]
     public void A_digest_is_what_Redis_says_it_is() =>
-        // The example of redis.io/commands/digest
+        // The expected value comes from the example at redis.io/commands/digest.
         Assert.Equal("B6ACB9D84A38FF74", Convert.ToHexString(Update.DigestOf(Make.Bytes("Hello world"))!));
 
     [Fact]

@@ -1,4 +1,5 @@
-// KeyTransactionTests.cs - a transaction leaves and answers what its operations would, one after the other at the key's owner.
+// Tests that a single-key transaction produces the same results and final state as running its operations one at a time on the
+// shard owner.
 using CsCheck;
 using Firecloud.Protocol;
 using Xunit;

@@ -77,7 +77,7 @@ public class LinkViewTests
     {
         _node.Answered(2);
         _node.Asked(2, 100);
-        _node.Asked(2, 1900); // a further question gives no more time
+        _node.Asked(2, 1900); // A second request does not extend the timeout.
         Assert.Equal(0u, _node.TakeDeaf(100 + Patience - 1));
         Assert.True(_node.Reaches(2));
         Assert.Equal(0b0100u, _node.TakeDeaf(100 + Patience));
@@ -109,7 +109,7 @@ public class LinkViewTests
     [Fact]
     public void Who_gets_no_datagrams_is_silent_and_not_deaf()
     {
-        _node.Asked(0, 0); // nothing has been heard of it yet
+        _node.Asked(0, 0); // The state of the link to member 0 is still unknown.
         _node.SetPassing(2, false);
         _node.Asked(2, 0);
         Assert.Equal(0u, _node.TakeDeaf(10 * Patience));

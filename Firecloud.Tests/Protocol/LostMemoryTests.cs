@@ -1,5 +1,5 @@
-// LostMemoryTests.cs - protocol.md section 7: what a member that had a memory once may do without it, and how a copy from the
-// past is found.
+// Tests how a member behaves after losing its state, and how the cluster detects a store that is a stale copy. See recovery and
+// stale-store detection in docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -25,7 +25,7 @@ public class LostMemoryTests
         GreetAll();
         Assert.All(_nodes, n => Assert.Equal((NodeState.Waiting, 0ul), (n.State, n.ClusterId)));
         var why = _nodes[0].WhyNotVoting(Name)!;
-        Assert.Contains("this node (it was wiped), node 1, node 2, node 3 lost the memory", why, StringComparison.Ordinal);
+        Assert.Contains("this node (it was wiped), node 1, node 2, node 3 lost the data", why, StringComparison.Ordinal);
         Assert.Contains("firecloud bootstrap", why, StringComparison.Ordinal);
         Assert.Null(_nodes[1].TryBootstrap());
         GreetAll();
@@ -39,7 +39,7 @@ public class LostMemoryTests
             _nodes[i] = Node(i, new StoreIdentity((ulong)(20 + i)) { ReplacesLost = i == 2 });
         GreetAll();
         Assert.All(_nodes, n => Assert.Equal(NodeState.Waiting, n.State));
-        Assert.Contains("node 2 lost the memory", _nodes[0].WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("node 2 lost the data", _nodes[0].WhyNotVoting(Name), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -51,7 +51,7 @@ public class LostMemoryTests
         _nodes[1] = Node(1, Whole(1));
         Greet(1, 0);
         Assert.Equal(NodeState.LostMemory, _nodes[1].State);
-        Assert.Contains("ends with batch 99, and member 0 has heard of batch 100", _nodes[1].Outdated, StringComparison.Ordinal);
+        Assert.Contains("last batch is 99, but member 0 has seen batch 100", _nodes[1].Outdated, StringComparison.Ordinal);
     }
 
     [Fact]
@@ -61,10 +61,11 @@ public class LostMemoryTests
             _lives[i] = _lives[i].Raised(1, 1);
         Greet(1, 0);
         Assert.Equal(NodeState.LostMemory, _nodes[1].State);
-        Assert.Contains("it is of life 0, and member 0 knows life 1", _nodes[1].Outdated, StringComparison.Ordinal);
+        Assert.Contains("the store has incarnation 0, but member 0 knows incarnation 1", _nodes[1].Outdated, StringComparison.Ordinal);
     }
 
-    // A machine set back to the day on which it was installed: its folder is empty, and the cluster was founded with it.
+    // Simulates a machine that was rolled back to its installation snapshot. The store is empty, but has the store ID that the
+    // cluster was bootstrapped with.
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -78,10 +79,10 @@ public class LostMemoryTests
         Greet(1, 0);
         _nodes[1].OnKept();
         Assert.Equal(NodeState.LostMemory, _nodes[1].State);
-        Assert.StartsWith("It is a copy from the past", _nodes[1].Outdated, StringComparison.Ordinal);
+        Assert.StartsWith("The store is a stale copy", _nodes[1].Outdated, StringComparison.Ordinal);
     }
 
-    // Member 3 was started again and has heard of nobody yet.
+    // Member 3 has restarted and has not yet received a heartbeat from any other member.
     [Fact]
     public void Nor_does_one_that_has_heard_only_from_who_knows_nothing()
     {
@@ -116,24 +117,25 @@ public class LostMemoryTests
         GreetWith(twin, 3);
         Assert.Equal(NodeState.Voting, twin.State);
         (_synced[1], synced) = (105, 106);
-        GreetWith(twin, 2); // member 2 hears the one, member 0 the other
+        // Member 2 receives heartbeats from the clone, while member 0 receives them from the original.
+        GreetWith(twin, 2);
         Greet(2, 0);
         Greet(1, 0);
-        AssertStopped(_nodes[1], "it ends with batch 105, and member 0 has heard of batch 106");
+        AssertStopped(_nodes[1], "its last batch is 105, but member 0 has seen batch 106");
         Assert.Equal(NodeState.Voting, twin.State);
         Greet(1, 0);
         Greet(0, 2);
         GreetWith(twin, 2);
-        AssertStopped(twin, "member 2 has heard that two processes used it at one time");
+        AssertStopped(twin, "member 2 reports that two processes used the store concurrently");
 
-        // The operator's word is a start: neither copy has all promises, so the member recovers.
+        // After the operator restarts the member, the member must recover because neither copy contains all promises.
         _nodes[1] = Node(1, Whole(1));
         Greet(1, 0);
         Assert.Equal(NodeState.LostMemory, _nodes[1].State);
         Assert.NotNull(_nodes[1].Outdated);
     }
 
-    // Members change (section 9), and every node begins an epoch anew.
+    // During a reconfiguration, every node creates a new ClusterBootstrap instance for the new epoch.
     [Fact]
     public void A_change_of_epoch_forgets_no_mark_and_revives_nobody_who_was_stopped()
     {
@@ -148,7 +150,7 @@ public class LostMemoryTests
             _nodes[i] = next;
         }
         _synced[1] = 1;
-        _nodes[1] = Node(1, Whole(1)); // started from an old copy of its folder
+        _nodes[1] = Node(1, Whole(1)); // The node starts from an old copy of its data directory.
         Greet(1, 0);
         Assert.Equal(NodeState.LostMemory, _nodes[1].State);
         Assert.NotNull(_nodes[1].Outdated);
@@ -160,7 +162,7 @@ public class LostMemoryTests
         GreetAll();
         _lives[2] = _lives[2].Raised(3, 1);
         Greet(3, 2);
-        AssertStopped(_nodes[3], "it is of life 0, and member 2 knows life 1");
+        AssertStopped(_nodes[3], "the store has incarnation 0, but member 2 knows incarnation 1");
     }
 
     [Fact]
@@ -249,7 +251,7 @@ public class LostMemoryTests
         Assert.Equal(NodeState.Voting, Alone(new StoreIdentity(10) { ClusterId = 1000, Founders = [10] }).State);
         var lost = Alone(new StoreIdentity(10) { ReplacesLost = true });
         Assert.Equal(NodeState.Waiting, lost.State);
-        Assert.Contains("this node (it was wiped) lost the memory", lost.WhyNotVoting(Name), StringComparison.Ordinal);
+        Assert.Contains("this node (it was wiped) lost the data", lost.WhyNotVoting(Name), StringComparison.Ordinal);
     }
 
     private static string Name(int member) => $"node {member}";
@@ -285,7 +287,7 @@ public class LostMemoryTests
     {
         Assert.Equal((NodeState.StoreFailed, null), (node.State, node.Outdated));
         var words = node.WhyNotVoting(Name)!;
-        Assert.Contains("another process works as this member", words, StringComparison.Ordinal);
+        Assert.Contains("another process is running as this member", words, StringComparison.Ordinal);
         Assert.Contains(why, words, StringComparison.Ordinal);
     }
 }

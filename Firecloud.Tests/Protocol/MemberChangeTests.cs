@@ -4,7 +4,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>Orders of operators, and the steps that they lead to: protocol.md section 9.</summary>
+/// <summary>
+/// Tests membership commands and the reconfiguration steps that they produce. See the reconfiguration section of
+/// docs/protocol.md.
+/// </summary>
 public class MemberChangeTests
 {
     private static readonly ConfigurationRecord Four = new(
@@ -54,16 +57,17 @@ public class MemberChangeTests
 
     [Theory]
     [InlineData(MemberOrder.Replace, "d:1", "e:1", 0b0111u, "a:1=2, b:1=1, c:1=1, e:1=1")]
-    [InlineData(MemberOrder.Replace, "a:1", "e:1", 0b1110u, "e:1=2, b:1=1, c:1=1, d:1=1")] // the master is dead
+    [InlineData(MemberOrder.Replace, "a:1", "e:1", 0b1110u, "e:1=2, b:1=1, c:1=1, d:1=1")] // The master has failed.
     [InlineData(MemberOrder.Add, "", "e:1", 0b1111u, "a:1=1, b:1=1, c:1=1, d:1=1, e:1=1")]
     [InlineData(MemberOrder.Remove, "b:1", "", 0b1111u, "a:1=1, c:1=1, d:1=1")]
     [InlineData(MemberOrder.MoveMaster, "c:1", "", 0b1111u, "a:1=1, b:1=1, c:1=2, d:1=1")]
-    [InlineData(MemberOrder.MoveMaster, "c:1", "", 0b1110u, "a:1=1, b:1=1, c:1=2, d:1=1")] // the master is dead
+    [InlineData(MemberOrder.MoveMaster, "c:1", "", 0b1110u, "a:1=1, b:1=1, c:1=2, d:1=1")] // The master has failed.
     public void An_order_comes_to_its_end_by_steps_that_meet(object order, string member, string address, uint whole, string end)
     {
         var (record, told) = MemberChange.Of(Four, new MemberRequest((MemberOrder)order, member, address, 1), whole);
         Assert.True(record is not null, told);
-        var chosenBy = new List<Votes> { Four.Configuration.Votes }; // and not swept since
+        // The vote assignments that may have chosen a write since the last re-replication.
+        var chosenBy = new List<Votes> { Four.Configuration.Votes };
         while (record.IsUnderWay)
         {
             var step = ConfigurationPlan.Next(record, whole);
@@ -84,21 +88,21 @@ public class MemberChangeTests
     }
 
     [Theory]
-    [InlineData(MemberOrder.Replace, "x:1", "e:1", 0b1111u, "x:1 is no member; there are a:1, b:1, c:1, d:1.")]
-    [InlineData(MemberOrder.Replace, "d:1", "b:1", 0b1111u, "b:1 is a member already.")]
-    [InlineData(MemberOrder.Move, "d:1", "b:1", 0b1111u, "b:1 is a member already.")]
-    [InlineData(MemberOrder.Move, "a:1", "e:1", 0b0011u, "Members with 1 votes answer, 3 of 5 are needed")]
-    [InlineData(MemberOrder.Add, "", "e:0", 0b1111u, "'e:0' is no address; give host:port, a port from 1 to 65535.")]
-    [InlineData(MemberOrder.MoveMaster, "a:1", "", 0b1111u, "a:1 is the master already.")]
-    [InlineData(MemberOrder.Abort, "", "", 0b1111u, "No change is under way.")]
+    [InlineData(MemberOrder.Replace, "x:1", "e:1", 0b1111u, "x:1 is not a member. The members are a:1, b:1, c:1, d:1.")]
+    [InlineData(MemberOrder.Replace, "d:1", "b:1", 0b1111u, "b:1 is already a member.")]
+    [InlineData(MemberOrder.Move, "d:1", "b:1", 0b1111u, "b:1 is already a member.")]
+    [InlineData(MemberOrder.Move, "a:1", "e:1", 0b0011u, "The reachable members have 1 votes, but 3 of 5 are required")]
+    [InlineData(MemberOrder.Add, "", "e:0", 0b1111u, "'e:0' is not a valid address. Use host:port with a port from 1 to 65535.")]
+    [InlineData(MemberOrder.MoveMaster, "a:1", "", 0b1111u, "a:1 is already the master.")]
+    [InlineData(MemberOrder.Abort, "", "", 0b1111u, "No membership change is in progress.")]
     [InlineData(
         MemberOrder.Replace,
         "a:1",
         "e:1",
         0b0111u,
-        "Members with 4 votes answer, 3 of 5 are needed, and without the member that goes."
+        "The reachable members have 4 votes, but 3 of 5 are required, not counting the departing member."
     )]
-    [InlineData(MemberOrder.Remove, "b:1", "", 0b0111u, "no member that answers could fail without stopping the cluster")]
+    [InlineData(MemberOrder.Remove, "b:1", "", 0b0111u, "the failure of any reachable member would stop the cluster")]
     public void What_can_not_be_is_refused_with_the_reason(object order, string member, string address, uint whole, string why)
     {
         var (record, told) = MemberChange.Of(Four, new MemberRequest((MemberOrder)order, member, address, 1), whole);
@@ -113,13 +117,14 @@ public class MemberChangeTests
         var first = MemberChange.Of(Four, new MemberRequest(MemberOrder.Add, "", "e:1", 1), 0b1111).Record!;
         var (none, told) = MemberChange.Of(first, new MemberRequest(MemberOrder.Remove, "b:1", ""), 0b1111);
         Assert.Null(none);
-        Assert.Contains("under way already, to a:1=1, b:1=1, c:1=1, d:1=1, e:1=1", told, StringComparison.Ordinal);
+        Assert.Contains("change to a:1=1, b:1=1, c:1=1, d:1=1, e:1=1 is already in progress", told, StringComparison.Ordinal);
         var stopped = MemberChange.Of(first, new MemberRequest(MemberOrder.Abort, "", ""), 0b1111).Record!;
         Assert.False(stopped.IsUnderWay);
         Assert.NotNull(MemberChange.Of(stopped, new MemberRequest(MemberOrder.Remove, "b:1", ""), 0b1111).Record);
     }
 
-    // Who noted the earlier ones may be no member any more (lifetwice).
+    // Incarnation numbers must increase across epochs, because the nodes that registered the earlier incarnations may have left
+    // the cluster. Mutant: lifetwice.
     [Fact]
     public void A_new_life_is_above_all_lives_of_earlier_epochs()
     {

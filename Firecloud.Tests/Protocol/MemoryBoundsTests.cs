@@ -1,4 +1,4 @@
-// MemoryBoundsTests.cs - what a coordinator holds is bounded by bytes, however large the values are.
+// Tests that the memory use of a coordinator is bounded in bytes, regardless of value sizes.
 using Firecloud.Protocol;
 using Xunit;
 

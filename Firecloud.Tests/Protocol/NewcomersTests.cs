@@ -24,7 +24,7 @@ public class NewcomersTests
     {
         Assert.Equal(0u, Look(0b0010, 0));
         Assert.Equal(0u, Look(0b1110, 100));
-        Assert.Equal(0u, Look(0b1111, 200)); // the master is the last
+        Assert.Equal(0u, Look(0b1111, 200)); // The master starts last.
         Assert.Equal(0u, Look(0b1111, Newcomers.NewMs + 100));
     }
 

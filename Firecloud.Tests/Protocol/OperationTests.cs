@@ -1,4 +1,4 @@
-// OperationTests.cs - what each operation does to a record: the sequential specification of one key.
+// Tests the effect of each operation on a record. Together, the tests form the sequential specification of a single key.
 using Firecloud.Protocol;
 using Xunit;
 using Record = Firecloud.Protocol.Record;
@@ -46,7 +46,7 @@ public class OperationTests
         Says(Outcome.NotMatched, Operation.CompareAndSet(Make.Bytes("x"), Make.Bytes("b")).Decide(A));
         Says(Outcome.NotMatched, Operation.CompareAndSet((byte[]?)null, Make.Bytes("b")).Decide(A));
         Says(Outcome.NotMatched, Operation.CompareAndSet(Make.Bytes("a"), Make.Bytes("b")).Decide(Tombstone));
-        // An empty value is a value.
+        // An empty value is distinct from an absent key.
         Says(Outcome.NotMatched, Operation.CompareAndSet([], Make.Bytes("b")).Decide(Absent));
         Writes(Operation.CompareAndSet([], Make.Bytes("b")).Decide(Make.Written(Make.Version(1, 1), "")), "b");
     }

@@ -1,4 +1,4 @@
-// OwnerBench.cs - proposers and the replicas of their group, all in memory: the test decides which message arrives when.
+// An in-memory test harness for proposers and their replicas. The test controls when each message is delivered.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -6,7 +6,7 @@ using Record = Firecloud.Protocol.Record;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>The replicas of one group, one shard unless said otherwise.</summary>
+/// <summary>The in-memory replicas of one cluster, with a single shard by default.</summary>
 internal sealed class Replicas
 {
     public Replicas(int shards = 1, params int[] votes)
@@ -28,7 +28,7 @@ internal sealed class Replicas
 
     public Acceptor[] Acceptors { get; }
 
-    /// <summary>As if a replica had taken it without promising its ballot.</summary>
+    /// <summary>Stores an unaccepted record on a replica without raising the promised ballot of that replica.</summary>
     public void HoldAbovePromise(Record record, int member) =>
         Stores[member].Replace(0, Make.Key, Stores[member].GetFacts(0, Make.Key), new StoredRecord(record, Heard: true));
 
@@ -43,7 +43,7 @@ internal sealed class Replicas
     }
 }
 
-/// <summary>One coordinator's proposer.</summary>
+/// <summary>A test harness for the proposer of one coordinator.</summary>
 internal sealed class OwnerBench
 {
     public static readonly ProposerLimits Limits = new(1000, 1000, 1000, 500, 30, 0, 0);
@@ -61,15 +61,17 @@ internal sealed class OwnerBench
 
     public Proposer Proposer { get; }
 
-    /// <summary>Every reply so far, oldest first.</summary>
+    /// <summary>Gets all replies that the proposer has sent, oldest first.</summary>
     public List<Reply> Replies { get; } = [];
 
-    /// <summary>The ballot that <see cref="Own"/> took.</summary>
+    /// <summary>Gets the ballot that <see cref="Own"/> acquired.</summary>
     public Ballot Ballot { get; private set; }
 
     public Reply? ReplyTo(ulong number) => Replies.LastOrDefault(r => r.Id == Make.Id(number));
 
-    /// <summary>Makes the proposer take a ballot above those given, as a first request with no ballot named does.</summary>
+    /// <summary>
+    /// Makes the proposer the shard owner, with a ballot above the given ballot, by submitting a request that carries no ballot.
+    /// </summary>
     public OwnerBench Own(Ballot above = default)
     {
         if (!above.IsNone)
@@ -82,11 +84,13 @@ internal sealed class OwnerBench
         return this;
     }
 
-    /// <summary>Attempt 1 under the ballot held, unless the request says otherwise. Returns what is sent to all.</summary>
+    /// <summary>
+    /// Submits the first attempt of an operation under the owned ballot, and returns the items sent to all replicas.
+    /// </summary>
     public IReadOnlyList<ReplicaItem> Submit(ulong number, Operation operation, Key? key = null) =>
         Submit(Make.Request(number, operation, Ballot, key: key));
 
-    /// <summary>A later attempt, under the ballot held.</summary>
+    /// <summary>Submits the second attempt of an operation, and returns the items sent to all replicas.</summary>
     public IReadOnlyList<ReplicaItem> Retry(ulong number, Operation operation, EntryVersion floor = default) =>
         Submit(Make.Request(number, operation, Make.Ballot(1), attempt: 2, floor: floor));
 
@@ -101,7 +105,7 @@ internal sealed class OwnerBench
     {
         Proposer.Flush();
         var outbox = Proposer.Outbox;
-        // Whoever is asked first: the limits ask everybody at once.
+        // Reads go to all members because the harness's limits disable hedging.
         ReplicaItem[] sent = [.. outbox.ToAll, .. Proposer.Context.Rounds.Questions.Take(Proposer.Context.NowMs, 0).Items];
         outbox.ToAll.Clear();
         for (var member = 0; member < _mail.Length; member++)
@@ -117,14 +121,18 @@ internal sealed class OwnerBench
 
     public IReadOnlyList<ReplicaItem> MailOf(int member) => _mail[member];
 
-    /// <summary>Members get their mail, in this order, and their answers come back at once.</summary>
+    /// <summary>
+    /// Delivers the pending messages to the given members in order, and passes each response to the proposer immediately.
+    /// </summary>
     public void Deliver(params int[] members)
     {
         foreach (var member in members)
             DeliverOnly(member, _ => true);
     }
 
-    /// <summary>A member gets some of its mail; the rest stays on its way.</summary>
+    /// <summary>
+    /// Delivers the pending messages that match the predicate to one member. The other messages stay in flight.
+    /// </summary>
     public void DeliverOnly(int member, Func<ReplicaItem, bool> which)
     {
         var items = _mail[member].Where(which).ToArray();
@@ -135,13 +143,13 @@ internal sealed class OwnerBench
         Flush();
     }
 
-    /// <summary>What a member answers; it does not reach the proposer.</summary>
+    /// <summary>Returns the response of a member to the given items without delivering the response to the proposer.</summary>
     public ReplicaAnswer Answer(int member, params ReplicaItem[] items) =>
         Replicas
             .Acceptors[member]
             .Handle(new ReplicaRequest(Proposer.Context.Self, Replicas.Configuration.Epoch, Proposer.Context.Boot, items))!;
 
-    /// <summary>Everybody gets everything until nothing is on its way.</summary>
+    /// <summary>Delivers all pending messages to all members until none is in flight.</summary>
     public void Settle()
     {
         while (_mail.Any(m => m.Count > 0))
@@ -154,7 +162,7 @@ internal sealed class OwnerBench
             mail.Clear();
     }
 
-    /// <summary>Runs one operation to its end and returns its answer.</summary>
+    /// <summary>Runs one operation to completion and returns its reply.</summary>
     public Reply Run(ulong number, Operation operation)
     {
         Submit(number, operation);

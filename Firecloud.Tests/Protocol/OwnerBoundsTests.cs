@@ -1,4 +1,5 @@
-// OwnerBoundsTests.cs - what bounds one coordinator, and what it refuses without a quorum (protocol.md sections 1 and 5).
+// Tests the resource limits of a coordinator, and which requests the coordinator refuses without a quorum or without free disk
+// space.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -19,7 +20,7 @@ public class OwnerBoundsTests
         for (var i = 0; i < 10; i++)
             owner.Flush();
         Assert.Equal(1, owner.Proposer.KeysCached);
-        // A key that left is looked up again.
+        // An evicted key requires a new Prepare.
         var gone = Enumerable
             .Range(1, 6)
             .Count(i =>
@@ -28,7 +29,7 @@ public class OwnerBoundsTests
         Assert.InRange(gone, 5, 6);
     }
 
-    // Else one pass over many keys, as when they are loaded, would make the owner forget those that are in use.
+    // Otherwise, a single pass over many keys, such as a bulk load, would evict the frequently used keys from the owner's cache.
     [Fact]
     public void Keys_that_are_asked_for_once_do_not_push_out_those_in_use()
     {
@@ -40,7 +41,7 @@ public class OwnerBoundsTests
             Ask($"used {i % 50}");
         }
         Assert.InRange(owner.Proposer.KeysCached, 50, 100);
-        // The notes of keys that left share places by hashes, which are others in each process: now and then one is lost.
+        // The cache tracks evicted keys in hash buckets with a per-process seed, so collisions occasionally lose an entry.
         Assert.InRange(Enumerable.Range(0, 50).Count(i => Ask($"used {i}") == ReplicaAsk.Accept), 40, 50);
         Assert.Equal(ReplicaAsk.Lookup, Ask("once 7"));
 
@@ -167,7 +168,7 @@ public class OwnerBoundsTests
         owner.Submit(4, Operation.Increment(1), new Key("unknown"));
         owner.Proposer.SetReachable(0b0001);
         owner.Flush();
-        // The gateway of the write in flight tries elsewhere at once.
+        // The Deposed reply lets the gateway retry the in-flight write on another member immediately.
         Assert.Equal(
             (ReplyStatus.Deposed, new EntryVersion(owner.Ballot, 2)),
             (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.Given)
@@ -177,7 +178,8 @@ public class OwnerBoundsTests
         Assert.All(refused, r => Assert.Equal((ReplyStatus.NoQuorum, 2), (r.Status, r.VotesReachable)));
         owner.Submit(5, Make.Put("x"));
         Assert.Equal(ReplyStatus.NoQuorum, owner.ReplyTo(5)!.Status);
-        // When it is back the shard is taken anew, and looked at before anything is written: somebody else may hold it.
+        // When the quorum returns, the owner acquires a new ballot and sends a Prepare before writing, because another node may
+        // have owned the shard in the meantime.
         owner.Proposer.SetReachable(0b1111);
         owner.Submit(6, Operation.Increment(1));
         Assert.Equal(ReplyStatus.OtherBallot, owner.ReplyTo(6)!.Status);
@@ -192,9 +194,11 @@ public class OwnerBoundsTests
     {
         var owner = new OwnerBench().Own();
         owner.Run(1, Make.Put("v"));
-        owner.Proposer.Context.Reach.Full = 0b1010; // the master and one other have room
+        // The master and one other member have free space, which is a quorum.
+        owner.Proposer.Context.Reach.Full = 0b1010;
         Assert.Equal(ReplyStatus.Done, owner.Run(2, Make.Put("w")).Status);
-        owner.Proposer.Context.Reach.Full = 0b0001; // and so have the three others without the master
+        // The three members other than the master have free space, which is also a quorum.
+        owner.Proposer.Context.Reach.Full = 0b0001;
         Assert.Equal(ReplyStatus.Done, owner.Run(3, Make.Put("w")).Status);
         owner.Proposer.Context.Reach.Full = 0b0011;
         foreach (
@@ -284,7 +288,7 @@ public class OwnerBoundsTests
         Assert.Empty(owner.Proposer.Outbox.TakeAnnouncements());
     }
 
-    // Memory: what every member has taken is not held on to.
+    // The owner must release a record once every member has accepted it, so that the value can be garbage collected.
     [Fact]
     public void Records_that_every_member_has_taken_are_let_go()
     {

@@ -1,4 +1,5 @@
-// OwnerExpiryTests.cs - protocol.md section 11 at the coordinator: who is told what of a value that expires, and updates there.
+// Tests how a coordinator handles reads, writes and updates of values and leases that expire. See the expiration section of
+// docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -41,7 +42,7 @@ public class OwnerExpiryTests
         Assert.Null(owner.ReplyTo(2));
         owner.DeliverOnly(3, _ => true);
         Assert.Null(owner.ReplyTo(2)!.Value);
-        // The next owner's clock is behind: gone stays gone.
+        // The value stays expired even though the clock of the next owner is behind.
         var next = new OwnerBench(_replicas, self: 1).Own(above: owner.Ballot);
         next.Proposer.Context.WallMs = 1;
         Assert.Null(next.Run(3, Operation.Get).Value);
@@ -56,7 +57,7 @@ public class OwnerExpiryTests
         owner.Settle();
         Assert.Equal(Outcome.Applied, owner.ReplyTo(2)!.Outcome);
         Assert.Equal("w", Make.Text(owner.Run(3, Operation.Get).Value));
-        // And it lives for ever.
+        // The new value has no expiration.
         owner.Proposer.Context.WallMs = long.MaxValue;
         Assert.Equal("w", Make.Text(owner.Run(4, Operation.Get).Value));
     }
@@ -157,7 +158,7 @@ public class OwnerExpiryTests
             (Make.Text(first.Value), first.Number, first.ExpiresAt, first.Visible),
             (Make.Text(again.Value), again.Number, again.ExpiresAt, again.Visible)
         );
-        // Once another write has followed, only the number is left.
+        // After a later write, the deduplication entry retains only the numeric result.
         owner.Run(3, Operation.Put(Make.Bytes("z"), returnsOld: true));
         owner.Retry(2, append);
         owner.Settle();
@@ -202,7 +203,7 @@ public class OwnerExpiryTests
         var fromNow = new Update { Change = UpdateChange.Keep, Expiry = ExpiryRule.At };
         Assert.Equal(Outcome.Applied, owner.Run(2, Operation.Of(fromNow, expiresAt: 250) with { ExpiresFromNow = true }).Outcome);
         Assert.Equal(At + 150, owner.Run(3, ask).ExpiresAt);
-        // Conditions look at the sum.
+        // Expiration conditions compare the absolute time, which is the owner's clock plus the relative duration.
         Assert.Equal(
             Outcome.NotMatched,
             owner
@@ -229,7 +230,7 @@ public class OwnerExpiryTests
         );
         foreach (var (life, until) in new[] { (70L, At - 30), (long.MaxValue, long.MaxValue) })
         {
-            // Both ways of a put: on what is known, and blind.
+            // This loop covers a put on a cached key. The code after the loop covers a blind put.
             owner.Run(6 + (ulong)until, Operation.Put(Make.Bytes("w")) with { ExpiresAt = life, ExpiresFromNow = true });
             Assert.Equal(until, owner.Run(7 + (ulong)until, ask).ExpiresAt);
         }
@@ -237,7 +238,7 @@ public class OwnerExpiryTests
         blind.Proposer.Context.WallMs = 500;
         blind.Run(1, Operation.Put(Make.Bytes("w")) with { ExpiresAt = 70, ExpiresFromNow = true });
         Assert.Equal(570, blind.Run(2, ask).ExpiresAt);
-        // Never is never.
+        // A duration of 0 means no expiration, even if the expiration is relative.
         blind.Run(3, Operation.Put(Make.Bytes("w")) with { ExpiresFromNow = true });
         Assert.Equal(0, blind.Run(4, ask).ExpiresAt);
     }
@@ -253,7 +254,7 @@ public class OwnerExpiryTests
         context.WallMs = 10 * At;
         owner.Proposer.OnTick(context.NowMs + 249);
         Assert.Equal("v", Make.Text(owner.Run(2, Operation.Get).Value));
-        // Renewed by its holder, it lasts as long again.
+        // Renewing the lease restarts its full duration.
         var renew = Operation.Of(new Update { Change = UpdateChange.Keep, Expiry = ExpiryRule.At }, expiresAt: 250) with
         {
             ExpiresFromNow = true,
@@ -262,7 +263,7 @@ public class OwnerExpiryTests
         Assert.Equal(Outcome.Applied, owner.Run(3, renew).Outcome);
         owner.Proposer.OnTick(context.NowMs + 249);
         Assert.Equal("v", Make.Text(owner.Run(4, Operation.Get).Value));
-        // The next owner counts anew.
+        // A new shard owner restarts the lease's full duration.
         var next = new OwnerBench(_replicas, self: 1).Own(above: _replicas.Stores[0].GetPromised(0));
         next.Proposer.Context.WallMs = 10 * At;
         Assert.Equal("v", Make.Text(next.Run(5, Operation.Get).Value));
@@ -285,10 +286,10 @@ public class OwnerExpiryTests
             foreach (var other in others)
                 owner.Submit(number++, Operation.Put(Make.Bytes("w")), other);
             owner.Settle();
-            // Asked for again and again, it is looked up each time.
+            // Each get needs a new Prepare because the other writes evict the key from the cache.
             var value = owner.Run(number++, Operation.Get).Value;
-            Assert.True(value is not null || now >= 5000, $"gone after {now} ms");
-            Assert.True(value is null || now < 7000, $"there after {now} ms");
+            Assert.True(value is not null || now >= 5000, $"The lease expired too early, after {now} ms.");
+            Assert.True(value is null || now < 7000, $"The lease has not expired after {now} ms.");
         }
     }
 
@@ -377,7 +378,8 @@ public class OwnerExpiryTests
         Assert.NotNull((lease with { ExpiresAt = Operation.MostLeaseMs + 1 }).Wrong);
     }
 
-    // Holds "v" until At; where an operation is given, it was run as request 2.
+    // Creates an owner whose key has a value that expires at ExpirationMs, and then sets the wall clock. The optional operation
+    // runs as request 2.
     private OwnerBench Owner(long wallMs, string value = "v", Operation? then = null, bool retry = false, int dropAfterMs = 0)
     {
         var limits = OwnerBench.Limits with { DropAfterMs = dropAfterMs };

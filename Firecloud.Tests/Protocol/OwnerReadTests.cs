@@ -1,4 +1,4 @@
-// OwnerReadTests.cs - protocol.md section 5: gets at the owner and elsewhere. Each trap of section 10 about reads has a test.
+// Tests gets on the shard owner and on other coordinators. Every read-related mutant in docs/protocol.md has a test here.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -38,7 +38,7 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(4)!.Status);
     }
 
-    // Trap joinread: a get that joins a write in flight.
+    // A get must not return the value of an in-flight write before that write is chosen. Mutant: joinread.
     [Theory]
     [InlineData(ReplicaAsk.Accept)]
     [InlineData(ReplicaAsk.Confirm)]
@@ -87,7 +87,7 @@ public class OwnerReadTests
         Assert.All(_owner.Replicas.Stores, s => Assert.Equal(0, s.Count));
     }
 
-    // Traps anyread, nowriteback, nochosen: unfinished business of an earlier owner.
+    // An earlier owner left a write on fewer replicas than a quorum. Mutants: anyread, nowriteback, nochosen.
     [Fact]
     public void A_newest_version_that_no_quorum_holds_is_written_again_before_anyone_sees_it()
     {
@@ -107,7 +107,8 @@ public class OwnerReadTests
         Assert.All(replicas.Stores, s => Assert.Equal((owner.Ballot, "new"), Held(s)));
     }
 
-    // Trap heardabove, from the owner's side: whatever a replica promised, a later owner has written that.
+    // A record with a higher ballot proves that a later owner exists, regardless of what the replica has promised. Mutant:
+    // heardabove.
     [Theory]
     [InlineData(false)]
     [InlineData(true)]
@@ -123,7 +124,8 @@ public class OwnerReadTests
         Assert.True(owner.Own().Ballot > Make.Ballot(9));
     }
 
-    // Trap newestcounted: replica 2 answers, loses its memory, and the two that count know of nothing.
+    // Replica 2 responds and then loses its state. The two replicas whose responses still count have no record of the key.
+    // Mutant: newestcounted.
     [Fact]
     public void What_an_outdated_life_answered_is_not_told()
     {
@@ -138,7 +140,7 @@ public class OwnerReadTests
         owner.Deliver(0, 1);
         owner.Settle();
         Assert.Equal((ReplyStatus.Done, null), (owner.ReplyTo(1)!.Status, owner.ReplyTo(1)!.Value));
-        Assert.False(Held(replicas.Stores[0]).Ballot == owner.Ballot, "the deleted value is not written again");
+        Assert.False(Held(replicas.Stores[0]).Ballot == owner.Ballot, "The deleted value must not be written back.");
     }
 
     [Fact]
@@ -154,7 +156,8 @@ public class OwnerReadTests
         Assert.Equal(Make.Ballot(1), Held(replicas.Stores[0]).Ballot);
     }
 
-    // Trap countheard: in every state where a quorum has only heard of it, it is written again.
+    // The owner must write the record back if the quorum depends on a replica whose copy is unaccepted (copied by recovery or
+    // repair). Mutant: countheard.
     [Theory]
     [InlineData(0)]
     [InlineData(1)]
@@ -268,7 +271,8 @@ public class OwnerReadTests
         Assert.Equal(ReplyStatus.AskHolder, reader.ReplyTo(1)!.Status);
     }
 
-    // Trap withheldvalue.
+    // Remote replicas omit large values from their responses, and an omitted value must not be treated as absent. Mutant:
+    // withheldvalue.
     [Fact]
     public void A_large_value_is_told_by_the_own_replica_wherever_its_answer_comes()
     {

@@ -1,4 +1,5 @@
-// OwnerRetryTests.cs - protocol.md section 6, rules 1 to 7, at the coordinator.
+// Tests how a coordinator ensures that a retried request is executed at most once. See at-most-once execution in
+// docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -58,7 +59,8 @@ public class OwnerRetryTests
         Assert.True(owner.ReplyTo(1)!.Ballot.Round > owner.Ballot.Round);
     }
 
-    // Trap samepath: what comes after a later attempt is run as one, so that it is not applied again when its trace is gone.
+    // A first attempt that arrives after its retry is executed as a retry, so that the operation is not applied twice once its
+    // deduplication entry has been evicted. Mutant: samepath.
     [Fact]
     public void An_owner_of_the_named_ballot_keeps_it_and_runs_an_overtaken_attempt_1_as_a_later_one()
     {
@@ -85,10 +87,10 @@ public class OwnerRetryTests
     {
         var owner = new OwnerBench(_replicas).Own();
         for (var i = 0; i <= Overtaken.Most; i++)
-            Retry(1); // the same one counts once
+            Retry(1); // Repeated retries of the same request count only once towards the limit.
         for (var i = 2; i <= Overtaken.Most; i++)
             Retry(i);
-        Retry(10_000, Operation.Get); // and a get not at all
+        Retry(10_000, Operation.Get); // A get does not count towards the limit.
         Assert.Equal(owner.Ballot, owner.Replies[^1].Ballot);
         Retry(Overtaken.Most + 1);
         Assert.True(owner.Replies[^1].Ballot > owner.Ballot);
@@ -140,7 +142,8 @@ public class OwnerRetryTests
         Assert.Equal(ReplicaAsk.Accept, Assert.Single(owner.Submit(2, Make.Put("w"), new Key("other"))).Ask);
     }
 
-    // What another owner left undecided comes again right after a take-over; a blind put would wipe its trace.
+    // Requests that the previous owner left undecided are retried shortly after a takeover. A blind put would erase the
+    // deduplication entries that those retries need.
     [Fact]
     public void A_shard_taken_over_is_not_written_blindly_until_its_owners_retries_have_come()
     {
@@ -199,7 +202,8 @@ public class OwnerRetryTests
         Assert.Equal("5", Make.Text(_replicas.Stores[3].Get(0, Make.Key).Record.Value));
     }
 
-    // They may come from two gateways, of which neither knows of the other's attempts: a client has moved.
+    // After a client fails over, the attempts can come from two gateways that are unaware of each other, so each attempt needs a
+    // reply.
     [Fact]
     public void Every_attempt_that_comes_while_the_write_is_in_flight_is_answered_when_that_is_chosen()
     {
@@ -209,7 +213,8 @@ public class OwnerRetryTests
         foreach (var i in new[] { 0, 1, 2, 3 })
             owner.DeliverOnly(i, item => item.Ask == ReplicaAsk.Lookup);
         for (var i = 2ul; i <= 6; i++)
-            owner.Submit(i, Make.Put("v")); // the id is in the newest record no more
+            // These puts evict the request ID from the deduplication list of the latest record.
+            owner.Submit(i, Make.Put("v"));
         foreach (var attempt in new[] { 2, 3 })
             owner.Submit(Make.Request(1, increment, owner.Ballot, attempt));
         Assert.DoesNotContain(owner.Replies, r => r.Status == ReplyStatus.Done);
@@ -246,7 +251,8 @@ public class OwnerRetryTests
         Assert.Equal((ReplyStatus.Done, Outcome.Applied), (owner.ReplyTo(2)!.Status, owner.ReplyTo(2)!.Outcome));
     }
 
-    // Trap nofloor: a blind put of somebody else has erased the trace.
+    // A blind put from another client has erased the deduplication list, so the outcome of the earlier attempt cannot be
+    // determined. Mutant: nofloor.
     [Fact]
     public void A_retry_that_is_nowhere_is_unknown_when_something_above_its_floor_was_forgotten()
     {
@@ -272,7 +278,8 @@ public class OwnerRetryTests
         Assert.Equal(ReplyStatus.Unknown, owner.ReplyTo(1)!.Status);
     }
 
-    // Trap nofence: the "no" of a retry is written, so that an earlier attempt can't come true later.
+    // The failed condition of a retry is written to the record, so that a delayed earlier attempt cannot be applied later.
+    // Mutant: nofence.
     [Fact]
     public void The_no_of_a_later_attempt_is_written_with_its_id_and_found_by_the_next_attempt()
     {
@@ -284,7 +291,7 @@ public class OwnerRetryTests
         owner.Settle();
         var no = owner.ReplyTo(2)!;
         Assert.Equal((Outcome.NotMatched, true, "v", floor), (no.Outcome, no.Kept, Make.Text(no.Value), no.Visible));
-        // Now the value is what attempt 1 expected; it stays a no.
+        // The next write stores the value that the request expected, but a further retry must still report the failed condition.
         owner.Run(3, Operation.CompareAndSet(Make.Bytes("v"), Make.Bytes("x")));
         var next = new OwnerBench(_replicas, self: 1).Own(above: owner.Ballot);
         next.Retry(2, swap, floor);

@@ -1,5 +1,5 @@
-// OwnerWriteTests.cs - protocol.md section 5: writes of the coordinator that holds the shard's ballot, and what a lost ballot
-// does.
+// Tests writes on the coordinator that owns a shard, and the behavior of that coordinator when it loses its ballot. See
+// docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -152,7 +152,7 @@ public class OwnerWriteTests
         );
         Assert.All(_owner.Replies, r => Assert.Equal(Make.Ballot(9, 1), r.Ballot));
         Assert.Equal((0, 0, 0), (_owner.Proposer.ShardsHeld, _owner.Proposer.KeysCached, _owner.Proposer.Context.Rounds.Count));
-        // Answers that come now find nothing to decide.
+        // Late responses are ignored because their calls have been aborted.
         _owner.Deliver(0, 2, 3);
         Assert.Equal(3, _owner.Replies.Count);
     }
@@ -215,7 +215,8 @@ public class OwnerWriteTests
         Assert.Equal(ReplyStatus.Done, _owner.ReplyTo(1)!.Status);
     }
 
-    // Its disk was full, so that it took no value; another key's tombstone came and went meanwhile.
+    // The member's disk was full, so the member missed a write. In the meantime, the tombstone of another key was written and
+    // purged.
     [Fact]
     public void A_member_that_had_no_room_takes_what_it_missed_though_a_later_tombstone_of_the_shard_was_dropped()
     {
@@ -239,7 +240,8 @@ public class OwnerWriteTests
         owner.Proposer.OnTick(1000);
         owner.Flush();
         owner.Settle();
-        Assert.Equal(0, owner.Proposer.Context.Rounds.Count); // else the owner believed that it was on its way
+        // A leftover call would make the owner assume that the write is still in flight.
+        Assert.Equal(0, owner.Proposer.Context.Rounds.Count);
         owner.Proposer.Refresh(Make.Key, isTombstone: false);
         owner.Flush();
         owner.Settle();

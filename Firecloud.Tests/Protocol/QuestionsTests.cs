@@ -1,5 +1,5 @@
-// QuestionsTests.cs - whom a coordinator asks that writes nothing: a quorum first, the others when that does not do (protocol.md
-// section 4).
+// Tests hedged reads. A coordinator sends a read to a quorum first, and to the remaining members only if that quorum is late or
+// disagrees.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -12,7 +12,7 @@ public class QuestionsTests
 
     private readonly Replicas _replicas = new();
 
-    // One answer of another member is decoded for a get that is not at the owner.
+    // A get on a node other than the owner needs to decode only one remote response.
     [Fact]
     public void A_get_elsewhere_is_answered_by_the_own_replica_and_the_master()
     {
@@ -98,7 +98,7 @@ public class QuestionsTests
         Assert.All(node.Outbox.ToMember, Assert.Empty);
     }
 
-    // A quorum of three near ones beats the master that is far away.
+    // Three nearby members are a faster quorum than a quorum that includes the distant master.
     [Fact]
     public void Who_is_always_late_is_not_asked_first_until_it_answers_sooner()
     {
@@ -109,7 +109,8 @@ public class QuestionsTests
         Assert.Equal(0b1110u, nearest.Next(Everybody));
         Assert.Equal(0b0011u, nearest.Next(0b0011));
         var asked = Enumerable.Range(0, 64).Select(_ => nearest.Next(Everybody)).ToArray();
-        Assert.Single(asked, Everybody); // to notice when that ends
+        // One in 64 reads goes to all members, so that the coordinator detects when the slow member speeds up.
+        Assert.Single(asked, Everybody);
         for (var i = 0; i < 40; i++)
             nearest.Note(0, 0);
         Assert.Equal(0b0011u, nearest.Next(Everybody));

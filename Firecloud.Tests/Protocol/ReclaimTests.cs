@@ -1,4 +1,4 @@
-// ReclaimTests.cs - when gets alone make a node the owner of a shard again (protocol.md section 5).
+// Tests when a read-only workload makes a node reacquire a shard that the node owned before. See docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -73,7 +73,7 @@ public class ReclaimTests
         return node;
     }
 
-    // What replicas are asked for each.
+    // Runs four gets and returns the replica operation that each get used.
     private List<ReplicaAsk> FourGets(OwnerBench node, string value = "v")
     {
         var asked = new List<ReplicaAsk>();

@@ -1,4 +1,5 @@
-// RecordTests.cs - protocol.md section 6, rules 4, 6 and 7: what a record keeps of those that wrote it.
+// Tests the data that a record keeps about recent writes. See the deduplication list, failed condition and retained result rules
+// in docs/protocol.md.
 using Firecloud.Protocol;
 using Xunit;
 using Record = Firecloud.Protocol.Record;

@@ -1,4 +1,4 @@
-// RecoveryMemoryTests.cs - what a recovery holds in memory does not grow with what there is to take (protocol.md section 7).
+// Tests that the memory use of a recovery does not grow with the amount of data to transfer.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -10,8 +10,8 @@ public class RecoveryMemoryTests
     private const long MostHeld = 64 << 10;
 
     [Theory]
-    [InlineData(1)] // all at one pace
-    [InlineData(10)] // the master answers each tenth time
+    [InlineData(1)] // All members respond at the same rate.
+    [InlineData(10)] // The master responds only in every tenth round.
     public void A_replica_takes_ten_times_its_memory_and_more(int pace)
     {
         var rig = new RecoveryRig(Make.Configuration(shards: 32), keys: 2000, ChunkSize, MostHeld, valueLength: 1000);
@@ -21,8 +21,8 @@ public class RecoveryMemoryTests
         rig.Run(
             asked: questions =>
             {
-                // What is on its way, what waits for others, and what was written since the last sync, which is what let these
-                // questions out.
+                // Memory use consists of in-flight chunks, records that await other members' responses, and records written since
+                // the last sync. That sync triggered the current requests.
                 var underWay = questions.OfType<StateQuestion>().Count() + kept.Count;
                 most = Math.Max(
                     most,
@@ -48,7 +48,7 @@ public class RecoveryMemoryTests
     [Fact]
     public void A_leaf_that_is_larger_than_the_memory_is_taken_all_the_same()
     {
-        // 31 KB in each leaf, and memory for 4.
+        // Each Merkle tree leaf holds about 31 KB, but the memory limit is 4 KB.
         var rig = new RecoveryRig(Make.Configuration(), keys: 2000, ChunkSize, mostHeld: 4096, valueLength: 1000);
         var most = 0L;
         rig.Run(asked: _ => most = Math.Max(most, rig.Recovery.BytesHeld));

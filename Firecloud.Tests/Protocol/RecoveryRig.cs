@@ -1,4 +1,3 @@
-// RecoveryRig.cs - one replica that recovers from three others, without network: questions are answered in rounds.
 using System.Globalization;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
@@ -6,12 +5,15 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>A cluster whose member 3 has lost its memory.</summary>
-/// <param name="configuration">Of four members.</param>
-/// <param name="keys">What the others hold.</param>
-/// <param name="chunkSize">Bytes in one answer.</param>
-/// <param name="mostHeld">See <see cref="Recovery.MostHeld"/>.</param>
-/// <param name="valueLength">Of each value, in bytes.</param>
+/// <summary>
+/// A test harness in which member 3 has lost its state and recovers from the other three members. There is no network, and
+/// requests are processed in rounds.
+/// </summary>
+/// <param name="configuration">The cluster configuration, which must have four members.</param>
+/// <param name="keys">The number of keys that the other members store.</param>
+/// <param name="chunkSize">The target size of one state transfer response, in bytes.</param>
+/// <param name="mostHeld">The maximum number of bytes that the recovery buffers. See <see cref="Recovery.MostHeld"/>.</param>
+/// <param name="valueLength">The length of each value, in bytes.</param>
 internal sealed class RecoveryRig(
     Configuration configuration,
     int keys,
@@ -24,7 +26,7 @@ internal sealed class RecoveryRig(
     private MemoryRecordStore[]? _stores;
     private Recovery? _recovery;
 
-    /// <summary>Bit i: member i does not answer.</summary>
+    /// <summary>Gets or sets the bit mask of members that do not respond.</summary>
     public uint Silent { get; set; }
 
     public MemoryRecordStore[] Stores => _stores ??= Make4();
@@ -58,15 +60,15 @@ internal sealed class RecoveryRig(
         return store;
     }
 
-    /// <summary>Recovers to the end.</summary>
-    /// <param name="asked">Sees what is asked in one round, before it is answered.</param>
-    /// <param name="onChunk">Takes each chunk; the recovery itself where null.</param>
+    /// <summary>Runs the recovery to completion.</summary>
+    /// <param name="asked">An optional callback that receives the requests of each round before they are processed.</param>
+    /// <param name="onChunk">The handler for each response chunk, or null to pass chunks directly to the recovery.</param>
     public void Run(Action<IReadOnlyList<object>>? asked = null, Action<StateChunk>? onChunk = null)
     {
         Recovery.Start(0);
         for (var round = 1; !Recovery.IsDone; round++)
         {
-            Assert.True(round < 20_000, "the recovery does not end");
+            Assert.True(round < 20_000, "The recovery did not finish within 20,000 rounds.");
             Step(10 * round, asked, onChunk);
         }
     }
@@ -125,7 +127,7 @@ internal sealed class RecoveryRig(
     }
 }
 
-/// <summary>What answers a recovery.</summary>
+/// <summary>The server side of the recovery protocol, which tests can replace.</summary>
 internal interface IStateServer
 {
     LifeAnswer OnQuestion(LifeQuestion question);
@@ -135,7 +137,10 @@ internal interface IStateServer
     StateChunk OnQuestion(StateQuestion question);
 }
 
-/// <summary>As nodes answered that list a shard's keys whole, and anew for every question that names another recovery.</summary>
+/// <summary>
+/// Emulates the state transfer server of an earlier version, which lists all keys of a shard up front and lists them again
+/// whenever the recovery nonce changes.
+/// </summary>
 internal sealed class EarlierStateServer(IRecordStore store, int self, int chunkSize) : IStateServer
 {
     private readonly Dictionary<int, (ulong Nonce, IReadOnlyList<Key> Keys)> _lists = [];

@@ -1,6 +1,7 @@
-// RecoveryTests.cs - protocol.md section 7, the transfer of records: in chunks, several shards at one time, from servers that may
-// be started again in the middle. What it must not forget under faults is simulated (Simulation/); what it holds is counted in
-// RecoveryMemoryTests.
+// Tests the state transfer during recovery. Records are sent in chunks, for several shards concurrently, by servers that may
+// restart during the transfer.
+//
+// The simulation tests cover durability under faults, and RecoveryMemoryTests covers memory use.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -46,7 +47,7 @@ public class RecoveryTests
             if (restarted > 0 || !questions.OfType<StateQuestion>().Any(q => q.Position > 0))
                 return;
             restarted++;
-            // The same records, from its disk; but its list of keys has another order.
+            // The restarted servers have the same records, but list the keys in a different order.
             for (var i = 0; i < 3; i++)
                 _rig.Serve(i, _rig.Filled(Enumerable.Range(0, Keys).Reverse()));
         });
@@ -85,7 +86,7 @@ public class RecoveryTests
     public void A_version_is_heard_unless_a_quorum_of_the_answers_holds_it()
     {
         var (everywhere, few) = (new Key("key-1"), new Key("key-2"));
-        // The master and one more are a quorum, but only one of them has the newest version of this key.
+        // The master and one other member form a quorum, but only one of them has the latest version of this key.
         foreach (var member in (int[])[1, 2])
             _rig.Stores[member].Keep(0, few, new StoredRecord(Make.Written(Make.Version(2, 1), "newest"), Heard: member == 1));
         _rig.Run();
@@ -94,14 +95,15 @@ public class RecoveryTests
         Assert.True(_rig.Lost.Get(0, few).Heard);
     }
 
-    // Else a value that was deleted, and whose tombstone all others have dropped, would be back.
+    // Otherwise, a deleted value would reappear after all other members had purged its tombstone.
     [Fact]
     public void What_a_member_sent_before_it_lost_its_memory_is_not_kept()
     {
         var deleted = new Key("deleted");
         _rig.Stores[2].Keep(0, deleted, new StoredRecord(Make.Written(Make.Version(1, 1000), "back again"), Heard: false));
         var written = false;
-        _rig.Silent = 0b0010; // or the two others would be enough
+        // Member 1 must not respond, because members 0 and 1 would form a quorum without member 2.
+        _rig.Silent = 0b0010;
         _rig.Run(onChunk: chunk =>
         {
             _rig.Recovery.OnChunk(chunk);
@@ -120,8 +122,9 @@ public class RecoveryTests
         Assert.Equal(1, _rig.Lost.Lives[2]);
     }
 
-    // Member 2 alone has heard of recoveries that never ended. Were its word enough, the next recovery, which asks the others,
-    // would take the number of this life again: what was answered before the loss would count as if it were remembered.
+    // Only member 2 knows the incarnations of earlier, unfinished recoveries. The final incarnation must be registered with a
+    // quorum, because a later recovery that queries the other members would otherwise reuse the number. Responses sent before the
+    // state loss would then still count.
     [Fact]
     public void The_life_that_votes_is_one_that_a_quorum_has_noted()
     {
@@ -164,12 +167,12 @@ public class RecoveryTests
     [Fact]
     public void Who_is_forced_goes_on_with_all_that_those_have_who_answer()
     {
-        _rig.Silent = 0b0011; // the master and another one: no quorum without them
+        _rig.Silent = 0b0011; // The master and one other member are unresponsive, so no quorum is available.
         _rig.Recovery.Start(0);
         for (var time = 0; time < 3000; time += 100)
             _rig.Step(time);
         Assert.False(_rig.Recovery.IsDone);
-        Assert.Contains("silent or without memory: 0, 1.", _rig.Recovery.Progress(i => $"{i}"), StringComparison.Ordinal);
+        Assert.Contains("Unresponsive or without state: 0, 1.", _rig.Recovery.Progress(i => $"{i}"), StringComparison.Ordinal);
         _rig.Recovery.Force();
         for (var time = 3000; time < 60_000 && !_rig.Recovery.IsDone; time += 100)
             _rig.Step(time);
@@ -195,7 +198,8 @@ public class RecoveryTests
     {
         var server = new StateServer(_rig.Stores[0], Make.Configuration(), 0, chunkSize: 400);
         server.OnQuestion(new StateQuestion(3, 1, 0, 0));
-        Assert.InRange(server.KeysListed, 1, 50); // of 300: no more than it comes to
+        // The server lists only the keys that it needs for the chunk, not all 300.
+        Assert.InRange(server.KeysListed, 1, 50);
         server.OnAnnouncement(new LifeAnnouncement(3, 2, 1));
         Assert.Equal(0, server.KeysListed);
         server.OnQuestion(new StateQuestion(3, 2, 0, 0));

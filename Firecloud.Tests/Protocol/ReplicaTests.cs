@@ -1,5 +1,7 @@
-// ReplicaTests.cs - what one replica answers at once, what waits for the sync, and what a full disk still takes. The store is the
-// simulator's: what is written stays unsynced until the test says so.
+// Tests which responses a replica sends immediately, which responses wait for a disk sync, and which requests it accepts when the
+// disk is full.
+//
+// The tests use the simulator's store, so writes stay unsynced until the test completes the sync.
 using Firecloud.Protocol;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -35,7 +37,7 @@ public class ReplicaTests
         Assert.Equal([1ul], Rounds(output.AfterSync));
         Ask(0, ReplicaAsk.Confirm);
         Assert.False(_replica.HasOutput);
-        Assert.False(_replica.Flush().MustSync, "one sync at a time");
+        Assert.False(_replica.Flush().MustSync, "Only one sync may be in flight at a time.");
         Sync();
         Assert.Equal([2ul], Rounds(_replica.Flush().AfterSync));
     }
@@ -54,14 +56,14 @@ public class ReplicaTests
         Assert.Equal([3ul], Rounds(_replica.Flush().AfterSync));
     }
 
-    // Trap unsyncedpromise.
+    // A response that depends on a promise must not be sent before the promise is durable. Mutant: unsyncedpromise.
     [Fact]
     public void What_rests_on_a_promise_overtakes_the_sync_once_that_is_synced()
     {
         Ask(0, ReplicaAsk.Confirm);
         var first = _replica.Flush();
         Assert.Equal([1ul], Rounds(first.AfterSync));
-        Ask(0, ReplicaAsk.Confirm); // promised, and not synced yet
+        Ask(0, ReplicaAsk.Confirm); // The ballot is promised, but the promise is not synced yet.
         Assert.False(_replica.HasOutput);
         Sync();
         Assert.Equal([2ul], Rounds(_replica.Flush().AfterSync));
@@ -70,7 +72,7 @@ public class ReplicaTests
         Assert.Equal([3ul], Rounds(_replica.Flush().AfterSync));
         Ask(0, ReplicaAsk.Confirm);
         Ask(0, ReplicaAsk.Lookup, new Key("other"));
-        Ask(0, ReplicaAsk.Lookup); // of what is being synced
+        Ask(0, ReplicaAsk.Lookup); // This Prepare reads the record that is being synced, so its response must wait.
         Assert.Equal([4ul, 5ul], Rounds(_replica.Flush().AtOnce));
         Sync();
         Assert.Equal([6ul], Rounds(_replica.Flush().AfterSync));
@@ -91,7 +93,7 @@ public class ReplicaTests
     {
         _replica.Room = Full;
         Ask(0, ReplicaAsk.Accept);
-        Assert.False(_replica.HasOutput, "the others can do without it");
+        Assert.False(_replica.HasOutput, "A replica with a full disk must ignore the Accept while the other members form a quorum.");
         Ask(0, ReplicaAsk.Confirm);
         Assert.Equal([2ul], Rounds(_replica.Flush().AfterSync));
         Sync();

@@ -1,5 +1,5 @@
-// ScanTests.cs - reading all keys page by page (Protocol/Scan, ScanServer): what is decided, what has to be asked for, and that
-// the rule which decides is needed.
+// Tests paged scans of all keys. A scan resolves a key only if a quorum has accepted its latest version, and the caller must read
+// every other key with a get.
 using CsCheck;
 using Firecloud.Protocol;
 using Xunit;
@@ -56,9 +56,9 @@ public class ScanTests
             var bench = new Bench(rules: rules);
             var owner = new OwnerBench(bench.Replicas).Own();
             owner.Run(1, Make.Put("v"));
-            bench.Page(3); // it holds the value
+            bench.Page(3); // Member 3 returns its page while it still stores the value.
             owner.Run(2, Operation.Delete());
-            // Accepted by all, dropped by all
+            // All members have accepted and then purged the tombstone.
             Assert.All(bench.Replicas.Stores, s => Assert.False(s.Get(0, Make.Key).Record.Held));
             bench.Page(0);
             bench.Page(1);
@@ -66,7 +66,8 @@ public class ScanTests
             return Assert.Single(bench.Scan.Take(9));
         }
 
-        Assert.False(Run(Rules.Protocol).IsDecided); // so it is got, and that says: absent
+        // The key is undecided, so the caller reads it with a get, which finds the key absent.
+        Assert.False(Run(Rules.Protocol).IsDecided);
         var trapped = Run(new AnyScan());
         Assert.Equal((true, "v"), (trapped.IsDecided, Make.Text(trapped.Value)));
     }
@@ -82,7 +83,8 @@ public class ScanTests
         bench.Page(1);
         bench.Scan.Leave(2);
         bench.Scan.Leave(3);
-        Assert.Empty(bench.Scan.Take(9)); // member 0 has forgotten since: one vote is left
+        // Member 0 has lost its state since sending its page, so only one vote remains.
+        Assert.Empty(bench.Scan.Take(9));
         Assert.True(bench.Scan.Wants(0));
         bench.Page(0);
         Assert.True(Assert.Single(bench.Scan.Take(9)).IsDecided);
@@ -138,7 +140,8 @@ public class ScanTests
         Assert.Single(bench.Read(0, default, 1).Entries);
         var empty = new Bench(shards: 256);
         Assert.Empty(empty.Run());
-        Assert.Equal(4 * 4, empty.Pages); // 256 × 64 leaves, 4096 in a page
+        // There are 256 × 64 leaves and a page covers 4,096, so each of the four members sends four pages.
+        Assert.Equal(4 * 4, empty.Pages);
     }
 
     [Fact]
@@ -201,7 +204,8 @@ public class ScanTests
         Assert.Contains(Enumerable.Range(0, 400), seed => !RunsWell(seed, new AnyScan()));
     }
 
-    // Six keys, all decided when the scan begins; then requests, deliveries and pages in an order drawn from the seed.
+    // Chooses a value or tombstone for each of six keys, and then interleaves writes, deliveries and scan pages in a seeded
+    // random order. Returns true if the scan result is valid.
     private static bool RunsWell(int seed, Rules rules)
     {
         var random = new Random(seed);
@@ -217,7 +221,8 @@ public class ScanTests
             if (random.Next(2) == 0)
                 owner.Submit(++number, Operation.Delete(), key);
             owner.DeliverOnly(0, _ => true);
-            owner.DeliverOnly(1 + random.Next(3), _ => true); // done: a quorum has it, the others may not
+            // A quorum has now accepted the write, but the other members may not have.
+            owner.DeliverOnly(1 + random.Next(3), _ => true);
         }
         var atBegin = keys.ToDictionary(k => k, k => bench.Replicas.Stores[0].Get(0, k).Record);
         var maybe = keys.ToDictionary(k => k, _ => (HashSet<string>)[]);
@@ -253,14 +258,14 @@ public class ScanTests
             {
                 [] => "absent",
                 [{ IsDecided: true } one] => Make.Text(one.Value)!,
-                [_] => before, // asked for
+                [_] => before, // The key is undecided, so the caller would read it with a get.
                 _ => "twice",
             };
             return now == before || maybe[key].Contains(now);
         });
     }
 
-    // Section 10's anyread, for scans.
+    // A mutant that treats every scanned key as decided, even without a quorum. Mutant: anyread.
     private sealed class AnyScan : Rules
     {
         public override bool ScanDecides(Votes votes, uint holders) => true;

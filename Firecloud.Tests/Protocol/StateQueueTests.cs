@@ -1,4 +1,4 @@
-// StateQueueTests.cs - members that recover leave clients most of what a node can do (protocol.md section 7).
+// Tests that state transfers to recovering members are throttled, so that most of a node's capacity remains available to clients.
 using Firecloud.Protocol;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -19,14 +19,15 @@ public class StateQueueTests
             _queue.Add(new StateQuestion(3, 1, shard, 0));
         Assert.Equal(100, Take(tookMs: 5));
         Assert.False(_queue.IsWaiting);
-        _queue.OnTick(TickMs, isShared: true); // a client comes, and pays for none of that
+        // Client traffic starts. The time spent before this point does not count against the transfer budget.
+        _queue.OnTick(TickMs, isShared: true);
         _queue.Add(new StateQuestion(3, 1, 0, 0));
         Assert.Equal(1, Take(tookMs: 5));
     }
 
     [Theory]
     [InlineData(1)]
-    [InlineData(50)] // a large value is not cut: the pause after it is longer
+    [InlineData(50)] // A large value is not split, so the pause after it is longer.
     public void Beside_clients_it_takes_a_share_of_the_time(int tookMs)
     {
         var taken = 0;
@@ -69,8 +70,8 @@ public class StateQueueTests
         var replica = new Replica(Make.Configuration(), 2, store, limits, new Random(7));
         replica.SetView(new ReplicaView(NodeState.Voting, 0b1111, 0b1111, 0) { ClusterId = 1 }, 0);
         var now = 0L;
-        Assert.False(OwesAfter(asked: false), "nobody else wants anything");
-        Assert.True(OwesAfter(asked: true), "ten answers take a tenth of 200 ms");
+        Assert.False(OwesAfter(asked: false), "State transfers must not be throttled without client traffic.");
+        Assert.True(OwesAfter(asked: true), "With client traffic, ten responses (20 ms) need the budget of 200 ms, so some must stay queued.");
         Assert.True(OwesAfter(asked: true));
         Assert.False(OwesAfter(asked: false));
 

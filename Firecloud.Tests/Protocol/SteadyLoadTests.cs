@@ -1,5 +1,5 @@
-// SteadyLoadTests.cs - a group under a steady load on virtual time: nothing that is not answered may hold up what follows, and no
-// owner is deposed by requests that only wait for it.
+// Tests a cluster under steady load in virtual time. Messages that expect no response must not delay later requests, and retries
+// of slow requests must not depose the shard owner.
 using Firecloud.Protocol;
 using Xunit;
 using Xunit.Abstractions;
@@ -8,7 +8,7 @@ namespace Firecloud.Tests.Protocol;
 
 public class SteadyLoadTests
 {
-    // As reference.conf has them.
+    // These limits match the defaults in reference.conf.
     private static readonly CoordinatorLimits Limits = new(
         new GatewayLimits(16384, 1500, 20, 300) { MaxBatches = 1 },
         new ProposerLimits(65536, 100_000, 16384, 500, 30, 2000, 5000) { MaxBatches = 1 },
@@ -29,8 +29,8 @@ public class SteadyLoadTests
         var (number, longest) = (0, 0L);
         Next();
         nodes.RunUntil(60_000);
-        _output.WriteLine($"{number} operations, the longest took {longest} ms");
-        Assert.True(nodes.Stores[0].GetDropped(0) > default(Firecloud.Protocol.EntryVersion), "no tombstone went");
+        _output.WriteLine($"Completed {number} operations with a maximum latency of {longest} ms.");
+        Assert.True(nodes.Stores[0].GetDropped(0) > default(Firecloud.Protocol.EntryVersion), "No tombstone was purged.");
         Assert.InRange(longest, 1, 10);
         Assert.True(number > 10_000, $"{number}");
 
@@ -47,8 +47,8 @@ public class SteadyLoadTests
         }
     }
 
-    // Second attempts come while the first are under way: they neither depose the owner nor lose sight of them, though other
-    // writes of the key follow.
+    // Retries arrive while the first attempts are still in flight. The retries must not depose the owner, and must be matched to
+    // their first attempts even after later writes to the key.
     [Theory]
     [InlineData(3, false)]
     [InlineData(3, true)]
@@ -70,8 +70,8 @@ public class SteadyLoadTests
         Assert.Equal(1u, nodes.Stores[1].GetPromised(0).Round);
     }
 
-    // A thousand small requests a second, each naming a ballot just above the last one, and nobody else's write was ever done.
-    // Nor where it is so far above that a quorum has to be asked.
+    // Regression test: a client blocked all other writes by sending 1,000 requests per second, each with a ballot just above the
+    // previous one. The last case uses ballots so high that the coordinator must query a quorum.
     [Theory]
     [InlineData(RequestMode.MustOwn, 1)]
     [InlineData(RequestMode.MustOwn, 4)]

@@ -3,7 +3,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>What has to be written again before earlier votes may be forgotten: protocol.md section 9.</summary>
+/// <summary>
+/// Tests which keys must be re-replicated before the vote assignments of earlier configurations can be discarded. See the
+/// reconfiguration section of docs/protocol.md.
+/// </summary>
 public class SweepTests
 {
     private const uint Epoch = 2;
@@ -18,8 +21,8 @@ public class SweepTests
     [Theory]
     [InlineData("vv-", false)]
     [InlineData("v--", true)]
-    [InlineData("vhh", true)] // heard is not held
-    [InlineData("t--", true)] // deleted, and another member may still have the value
+    [InlineData("vhh", true)] // Unaccepted records do not count towards a quorum.
+    [InlineData("t--", true)] // The key is deleted on one member, but another member may still have the value.
     [InlineData("tt-", false)]
     public void A_key_is_looked_after_unless_a_quorum_holds_its_newest_version(string held, bool isGot)
     {
@@ -31,7 +34,7 @@ public class SweepTests
         Assert.True(sweep.IsDone);
     }
 
-    // Its member may yet take writes of that epoch.
+    // A member that is still in an earlier epoch may accept further writes from that epoch.
     [Fact]
     public void A_page_of_an_earlier_epoch_counts_for_nothing() => Assert.False(Answered("vv-", Epoch - 1).IsDone);
 
@@ -47,7 +50,7 @@ public class SweepTests
         Assert.False(sweep.IsDone);
     }
 
-    // Else a value that only earlier votes have chosen would be lost with the next step.
+    // Otherwise, the next reconfiguration step could lose a value that was chosen only under an earlier vote assignment.
     [Fact]
     public void Earlier_votes_count_until_every_key_was_looked_after()
     {
@@ -69,10 +72,12 @@ public class SweepTests
             driver.OnPage(new ScanAnswer(member, Epoch, question.Nonce, new Lives(3), question.After, end, default, []));
         driver.OnTick(100, whole: 0b111);
         driver.Requests.Single().Complete(new OperationResult(ResultKind.Done));
-        Assert.Contains(driver.Requests, r => !r.Operation.IsGet); // now it is settled
+        // Re-replication is complete, so the reconfigurator writes the updated configuration.
+        Assert.Contains(driver.Requests, r => !r.Operation.IsGet);
     }
 
-    // By member: v a value, h one that was only heard of, t a tombstone, - nothing.
+    // Creates a re-replication that has received one page from each member. Each character of the state string describes one
+    // member: v is a value, h an unaccepted value, t a tombstone, and - no record.
     private static Sweep Answered(string held, uint epoch)
     {
         var sweep = new Sweep(Three);

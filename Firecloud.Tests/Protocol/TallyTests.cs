@@ -1,4 +1,5 @@
-// TallyTests.cs - protocol.md section 4: each member counts once, and not at all where another answer knows a later life of it.
+// Tests vote counting. Each member counts once, and does not count if another response reports a later incarnation of that
+// member.
 using Firecloud.Protocol;
 using Xunit;
 
@@ -43,7 +44,7 @@ public class TallyTests
         Assert.Equal(0u, tally.Answered);
     }
 
-    // Every way in which each of four answers may know of one lost memory each, against the rule written down plainly.
+    // Compares the tally with a naive implementation for every combination of four crash vectors whose incarnations are 0 or 1.
     [Fact]
     public void Members_of_which_another_answer_knows_a_later_life_do_not_count()
     {

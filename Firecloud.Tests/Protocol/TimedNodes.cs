@@ -1,5 +1,5 @@
-// TimedNodes.cs - the coordinators and replicas of one group on virtual time, under a steady load: for what only its length, or
-// the time that an answer takes, brings to light. Nothing is lost, and nothing comes out of order.
+// Runs the coordinators and replicas of one cluster in virtual time, to expose faults that appear only in long runs or with slow
+// responses. Messages are never lost or reordered.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 
@@ -39,13 +39,13 @@ internal sealed class TimedNodes
 
     public long NowMs { get; private set; }
 
-    /// <summary>Time of every message to another node, in milliseconds; those to the own one take none.</summary>
+    /// <summary>Gets or sets the latency of a message to another node, in milliseconds. Local messages have no latency.</summary>
     public int DelayMs { get; set; } = 1;
 
-    /// <summary>Time that a replica takes for an answer, in milliseconds.</summary>
+    /// <summary>Gets or sets the time that a replica takes to respond, in milliseconds.</summary>
     public int AnswerMs { get; set; }
 
-    /// <summary>A member that is down, as the others know; -1 for none.</summary>
+    /// <summary>Gets the index of the member that is down and known to be unreachable, or -1 if all members are up.</summary>
     public int Silent { get; private set; } = -1;
 
     public void Silence(int member)
@@ -60,7 +60,7 @@ internal sealed class TimedNodes
         }
     }
 
-    /// <summary>A client of a node calls.</summary>
+    /// <summary>Submits an operation through the gateway of the given node.</summary>
     public TimedCall Call(int at, Key key, Operation operation, int timeoutMs = 5000)
     {
         var call = new TimedCall(this, key, operation, timeoutMs) { CalledAtMs = NowMs };
@@ -69,7 +69,7 @@ internal sealed class TimedNodes
         return call;
     }
 
-    /// <summary>A client with frames of its own asks; it hears no answer.</summary>
+    /// <summary>Sends a handcrafted request batch from an untrusted client. The replies are discarded.</summary>
     public void Attack(int at, RequestBatch batch)
     {
         Nodes[at].OnRequests(batch, Nodes.Length, new Requester("attacker", "elsewhere", IsTrusted: false));
@@ -143,18 +143,18 @@ internal sealed class TimedNodes
     }
 }
 
-/// <summary>A call that knows when it was answered.</summary>
+/// <summary>A client call that records its start and completion times.</summary>
 internal sealed class TimedCall(TimedNodes nodes, Key key, Operation operation, int timeoutMs)
     : PendingRequest(key, operation, timeoutMs)
 {
     public long CalledAtMs { get; init; }
 
-    /// <summary>-1 until then.</summary>
+    /// <summary>Gets the virtual time at which the call completed, in milliseconds, or -1 while the call is pending.</summary>
     public long ToldAtMs { get; private set; } = -1;
 
     public OperationResult Result { get; private set; }
 
-    /// <summary>What a client does next.</summary>
+    /// <summary>Gets or sets the action that runs after the call completes.</summary>
     public Action? Then { get; set; }
 
     public override void Complete(in OperationResult result)

@@ -1,4 +1,4 @@
-// UpdateTests.cs - what the general read-modify-write does to a record.
+// Tests the effect of the general read-modify-write operation, Update, on a record.
 using Firecloud.Protocol;
 using Xunit;
 using Record = Firecloud.Protocol.Record;
@@ -69,7 +69,7 @@ public class UpdateTests
         Says(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = 5 }).Decide(abc, 5));
         Says(Outcome.TooLarge, Set("x", new Update { Change = UpdateChange.SetRange, Offset = int.MaxValue }).Decide(abc, 5));
         Says(Outcome.TooLarge, Set("sixsix", new Update { Change = UpdateChange.Set }).Decide(abc, 5));
-        // The condition is looked at first.
+        // The condition is evaluated before the size limit.
         Says(
             Outcome.NotMatched,
             Set("xyz", new Update { If = UpdateCondition.Absent, Change = UpdateChange.Append }).Decide(abc, 5)
@@ -113,7 +113,8 @@ public class UpdateTests
         }
     }
 
-    // EXPIRE with NX, XX, GT, LT: a value that never expires counts as expiring later than any time.
+    // These conditions implement the NX, XX, GT and LT options of the Redis EXPIRE command. A value without an expiration counts
+    // as expiring later than any time.
     [Theory]
     [InlineData(ExpiryConditions.Unset, true, false, false, false)]
     [InlineData(ExpiryConditions.Set, false, true, true, true)]
@@ -189,12 +190,12 @@ public class UpdateTests
     {
         (Operation Operation, string Part)[] wrong =
         [
-            (Operation.Of(new Update { Change = UpdateChange.Set }), "Set without"),
-            (Operation.Of(new Update { Change = UpdateChange.Keep }, [1]), "Keep with"),
+            (Operation.Of(new Update { Change = UpdateChange.Set }), "Set requires a value"),
+            (Operation.Of(new Update { Change = UpdateChange.Keep }, [1]), "Keep does not accept a value"),
             (Set("a", new Update { If = UpdateCondition.ValueEquals, Change = UpdateChange.Set }), "ValueEquals"),
-            (Set("a", new Update { Change = UpdateChange.SetRange, Offset = -1 }), "Offset -1"),
-            (Set("", new Update { Change = UpdateChange.SetRange }), "no bytes"),
-            (Set("a", new Update { Change = UpdateChange.Set, Expiry = ExpiryRule.At }), "expiry at 0"),
+            (Set("a", new Update { Change = UpdateChange.SetRange, Offset = -1 }), "offset is -1"),
+            (Set("", new Update { Change = UpdateChange.SetRange }), "at least one byte"),
+            (Set("a", new Update { Change = UpdateChange.Set, Expiry = ExpiryRule.At }), "expiration time is 0"),
             (Set("a", new Update { Change = UpdateChange.Set, ExpiryIf = (ExpiryConditions)16 }), "conditions 16"),
         ];
         foreach (var (operation, part) in wrong)

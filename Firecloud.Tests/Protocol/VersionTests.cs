@@ -1,4 +1,5 @@
-// VersionTests.cs - protocol.md section 3: ballots by (epoch, round, node, boot), versions by (ballot, sequence).
+// Tests the ordering and text format of ballots and versions. Ballots are ordered by (epoch, round, node, boot), and versions by
+// (ballot, sequence).
 using CsCheck;
 using Firecloud.Protocol;
 using Xunit;
@@ -16,7 +17,7 @@ public class VersionTests
 
     private static readonly Gen<EntryVersion> Versions = Ballots.Select(Gen.ULong, (b, s) => new EntryVersion(b, s));
 
-    // Small numbers, so that ties in the first fields are common.
+    // This generator uses small numbers so that ties in the leading fields are common.
     private static readonly Gen<EntryVersion> Close =
         from epoch in Gen.UInt[0, 2]
         from round in Gen.ULong[0, 2]

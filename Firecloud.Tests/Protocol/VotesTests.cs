@@ -1,4 +1,4 @@
-// VotesTests.cs - protocol.md section 2: any two quorums share a member, and bad tables are refused with a sentence.
+// Tests that any two quorums intersect, and that invalid vote assignments are rejected with a clear error message.
 using System.Numerics;
 using Firecloud.Protocol;
 using Xunit;
@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Protocol;
 
 public class VotesTests
 {
-    // Every subset of {master, 1, 2, 3}, written by hand: a formula could be wrong in the same way as the code.
+    // Every subset of the four members is listed by hand, because a formula could repeat a mistake in the code under test.
     [Theory]
     [InlineData(0b0000, 0, false)]
     [InlineData(0b0001, 2, false)]
@@ -48,7 +48,7 @@ public class VotesTests
             for (var b = a; b <= table.AllMembers; b++)
             {
                 if (table.IsQuorum(a) && table.IsQuorum(b))
-                    Assert.True((a & b) != 0, $"{a:b8} misses {b:b8}");
+                    Assert.True((a & b) != 0, $"The quorums {a:b8} and {b:b8} do not intersect.");
             }
         }
         Assert.True(table.IsQuorum(table.AllMembers));
@@ -84,11 +84,11 @@ public class VotesTests
     [Fact]
     public void Bad_tables_are_refused_with_the_value_and_the_limit()
     {
-        Refused("0 members were given; a group has 1 to 8");
-        Refused("9 members were given; a group has 1 to 8", 1, 1, 1, 1, 1, 1, 1, 1, 1);
-        Refused("-1 votes; 0 to 100", 2, -1, 1);
-        Refused("101 votes; 0 to 100", 101);
-        Refused("All members have 0 votes, so no quorum exists; give at least one", 0, 0, 0);
+        Refused("has 0 members, but it must have between 1 and 8");
+        Refused("has 9 members, but it must have between 1 and 8", 1, 1, 1, 1, 1, 1, 1, 1, 1);
+        Refused("has -1 votes, but the number must be between 0 and 100", 2, -1, 1);
+        Refused("has 101 votes, but the number must be between 0 and 100", 101);
+        Refused("All members have 0 votes, so no quorum exists. Give at least one", 0, 0, 0);
 
         static void Refused(string message, params int[] votes)
         {

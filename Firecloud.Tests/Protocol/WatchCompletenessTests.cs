@@ -4,7 +4,9 @@ using Xunit;
 
 namespace Firecloud.Tests.Protocol;
 
-/// <summary>A watcher receives every change or a gap, regardless of delays and log overflows (protocol.md section 12).</summary>
+/// <summary>
+/// Tests that a watcher receives either every change or a gap event, regardless of delays and change log overflows.
+/// </summary>
 public sealed class WatchCompletenessTests
 {
     private static readonly Change FirstWrite = new(Make.Key, Make.Version(1, 7));

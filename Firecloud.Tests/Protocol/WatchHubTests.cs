@@ -1,5 +1,5 @@
-// WatchHubTests.cs - rules of watching that random schedules seldom need, each with the protocol and without the rule; and the
-// hub's bounds.
+// Tests the resource limits of the watch hub, and the watch rules that random simulations rarely exercise. Some tests also run a
+// mutant to show that the rule is necessary.
 using Firecloud.Protocol;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -21,7 +21,7 @@ public sealed class WatchHubTests
             var bench = new HubBench(rules);
             var begun = bench.Begin();
             bench.NowMs += 5000;
-            // Members 0 and 1 start again, one after the other: what they had accepted last nobody says.
+            // Members 0 and 1 restart one after the other, so no change log contains their last accepted writes.
             bench.Answer(0, log: 100, after: 0, ageMs: 10);
             bench.Answer(1, log: 101, after: 0, ageMs: 10);
             bench.Answer(2, log: 12, after: 0, ageMs: 6000);
@@ -69,7 +69,7 @@ public sealed class WatchHubTests
         Assert.IsType<Firecloud.Protocol.Wire.AdminReply>(bench.AskAnything(new WatchQuestion(new byte[2000], 0, 0, null)));
     }
 
-    // What member 0 chose with 1 before it started again stands in no log that is heard.
+    // A write that members 0 and 1 chose before member 0 restarted appears in none of the change logs that the hub receives.
     [Fact]
     public void A_quorum_that_needs_a_member_with_a_hole_is_a_gap()
     {
@@ -100,7 +100,7 @@ public sealed class WatchHubTests
         Assert.Equal("v"u8.ToArray(), Assert.Single(told.States).Value);
     }
 
-    // A write that a member accepted before somebody watched, and that is chosen by others' votes afterwards.
+    // A member may accept a write before the watch starts, and the votes of other members may choose that write afterwards.
     [Fact]
     public void What_members_have_accepted_lately_is_looked_at_when_a_watch_begins()
     {
@@ -129,7 +129,8 @@ public sealed class WatchHubTests
         var next = new WatchQuestion([], begun.Channel, begun.UpTo, begun.Token);
         bench.Answer(1, log: 11, after: 0, ageMs: 6000, new Change(Key, Version(7)));
         Assert.Null(bench.Ask(next));
-        // An older value is there yet: it is told, and the token does not go beyond what is open.
+        // The get still returns an older value. The hub reports that value, but the resume token does not advance past the
+        // unresolved log entry.
         bench.Got(Key, Version(3), "old");
         var told = bench.Take()!;
         Assert.Equal(Version(3), Assert.Single(told.States).Version);
@@ -155,7 +156,7 @@ public sealed class WatchHubTests
         }
         var told = bench.Ask(new WatchQuestion([], begun.Channel, begun.UpTo, null));
         Assert.True(told is { Begins: true, Missed: null });
-        // With a token it is enough to read the keys.
+        // With a resume token, the watcher needs to reread only the keys that changed.
         told = bench.GoOn(begun);
         Assert.Equal(100, told!.Missed!.Count);
     }

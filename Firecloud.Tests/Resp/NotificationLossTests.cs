@@ -1,4 +1,4 @@
-// NotificationLossTests.cs - every notification channel delivers a change, signals a gap, or closes.
+// Verifies that no notification channel loses a change silently. Each channel must deliver the change, signal a gap, or close.
 using System.Net;
 using System.Text;
 using Firecloud.Actors.Settings;
@@ -90,7 +90,7 @@ public sealed class NotificationLossTests
             var prefixes = Enumerable.Range(0, count).SelectMany(_ => new[] { "PREFIX", $"{number++}:" });
             clients.Add(await OpenAsync(cluster, 3, 0, ["CLIENT", "TRACKING", "ON", "BCAST", .. prefixes]));
         }
-        Assert.StartsWith("-ERR This user may", await watch.AskAsync("FIRECLOUD.WATCH", "other:"), StringComparison.Ordinal);
+        Assert.StartsWith("-ERR This user can subscribe to", await watch.AskAsync("FIRECLOUD.WATCH", "other:"), StringComparison.Ordinal);
         await clients[0].AskAsync("SET", "first:1", "v");
         Assert.Equal("[\"firecloud.watch\", \"set\", \"first:1\", \"v\"]", await ObserveAsync(watch.ReadAsync()));
         foreach (var client in clients)

@@ -1,5 +1,5 @@
-// RespAnswersTests.cs - answers that single commands on a healthy cluster don't show: unknown, partial, busy; locks; the audit's
-// lines.
+// Tests behavior of the Redis protocol server that single commands on a healthy cluster do not exercise: the UNKNOWN, PARTIAL and
+// BUSY errors, locks, and the audit log.
 using System.IO.Pipelines;
 using System.Net;
 using System.Text;
@@ -25,19 +25,19 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         for (var round = 0; ; round++)
         {
             Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
-            // What node 3 sends arrives, but nothing comes back: its write is done, and it never hears of it. If it notices
-            // before it has sent the write, that is certainly not done, and it begins again.
+            // Drop all traffic to node 3 but not the traffic from it, so that its write is applied but never acknowledged. If
+            // node 3 detects the failure before it sends the write, the write is refused and the test tries again.
             await Task.WhenAll(new[] { 0, 1, 2 }.Select(other => cluster.FaultAsync(other, 3, LinkFault.Cut)));
             var answer = await client.AskAsync("SET", "k", $"{round}");
             output.WriteLine(answer);
             await Task.WhenAll(new[] { 0, 1, 2 }.Select(other => cluster.FaultAsync(other, 3, null)));
             await cluster.UntilAsync(3, s => s.Serving);
-            if (answer.StartsWith("-UNKNOWN SET may have been done: ", StringComparison.Ordinal))
+            if (answer.StartsWith("-UNKNOWN SET may have been applied: ", StringComparison.Ordinal))
             {
                 Assert.Contains(await client.AskAsync("GET", "k"), new[] { "\"v\"", $"\"{round}\"" });
                 return;
             }
-            Assert.True(round < 20, "Never unknown.");
+            Assert.True(round < 20, "SET did not return an UNKNOWN error in any attempt.");
             Assert.Matches("^-(NOQUORUM|TIMEDOUT) SET: ", answer);
             Assert.Equal("\"v\"", await client.AskAsync("GET", "k"));
         }
@@ -51,17 +51,17 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         Assert.Equal("+OK", await client.AskAsync("SET", "k", "v"));
         var pairs = Enumerable.Range(0, 20).SelectMany(i => new[] { $"k{i}", "v" }).ToArray();
         var answer = await client.AskAsync(["MSET", .. pairs]);
-        Assert.Matches("^-PARTIAL MSET is done for 8 of 20 keys\\. For another: BUSY MSET: ", answer);
+        Assert.Matches("^-PARTIAL MSET completed for only 8 of 20 keys\\. First error: BUSY MSET: ", answer);
         Assert.Equal(":1", await client.AskAsync("EXISTS", "k0"));
         var keys = Enumerable.Range(0, 20).Select(i => $"k{i}").ToArray();
         Assert.Matches(
-            "^-PARTIAL DEL is done for 8 of 20 keys\\. For another: BUSY DEL: ",
+            "^-PARTIAL DEL completed for only 8 of 20 keys\\. First error: BUSY DEL: ",
             await client.AskAsync(["DEL", .. keys])
         );
-        // Reads change nothing: an error of one key is the answer.
+        // Reads have no side effects, so the error for a single key becomes the result of the entire command.
         Assert.StartsWith("-BUSY MGET: ", await client.AskAsync(["MGET", .. keys]), StringComparison.Ordinal);
         Assert.StartsWith("-BUSY EXISTS: ", await client.AskAsync(["EXISTS", .. keys]), StringComparison.Ordinal);
-        // Single commands that are too many at a time are busy one by one.
+        // Pipelined single-key commands that exceed the limit on pending requests are rejected individually with BUSY.
         var answers = await client.PipelineAsync([.. keys.Select(k => new[] { "INCR", k })]);
         Assert.InRange(answers.Count(a => a == ":1"), 8, 19);
         Assert.All(answers.Where(a => a != ":1"), a => Assert.StartsWith("-BUSY INCR: ", a, StringComparison.Ordinal));
@@ -109,7 +109,8 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
             var (holder, life) = ($"h{round}", round % 3 == 0 ? "40" : "60000");
             var token = await client.AskAsync("FIRECLOUD.LOCK", "lock", holder, life);
             while (token == "nil")
-                token = await client.AskAsync("FIRECLOUD.LOCK", "lock", holder, life); // the one before lasts 40 ms
+                // The lease of the previous lock holder may still have up to 40 ms left.
+                token = await client.AskAsync("FIRECLOUD.LOCK", "lock", holder, life);
             Check(token);
             if (round % 3 == 1)
             {
@@ -120,7 +121,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
             }
             if (round % 3 == 2)
                 Assert.Equal(":1", await client.AskAsync("DEL", "lock"));
-            // Another owner of the key, too.
+            // Crash a node to verify that fencing tokens also increase when the shard owner changes.
             if (round == 7)
                 await cluster.CrashAsync(3);
         }
@@ -129,7 +130,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         {
             var token = answer[1..^1];
             Assert.Equal(58, token.Length);
-            Assert.True(string.CompareOrdinal(last, token) < 0, $"{last} was before {token}");
+            Assert.True(string.CompareOrdinal(last, token) < 0, $"The fencing token {token} is not greater than the previous token {last}.");
             last = token;
         }
     }
@@ -265,7 +266,7 @@ public sealed class RespAnswersTests(ITestOutputHelper output)
         await cluster.Resp(0).EnterAsync(stranger, cluster.Resp(0).ServeAsync);
         var answer = await toClient.Reader.ReadAsync();
         var text = Encoding.UTF8.GetString(answer.Buffer.FirstSpan);
-        Assert.StartsWith("-DENIED Firecloud is in protected mode", text, StringComparison.Ordinal);
+        Assert.StartsWith("-DENIED Firecloud is running in protected mode", text, StringComparison.Ordinal);
         Assert.Contains("firecloud.resp.users", text, StringComparison.Ordinal);
         Assert.EndsWith("\r\n", text, StringComparison.Ordinal);
         Assert.Equal(1, cluster.Resp(0).Counters.Rejected);

@@ -1,4 +1,4 @@
-// RespBoundsTests.cs - what a user with few rights can make a node hold or write down.
+// Tests the limits on how much memory and log output an unprivileged client can make a node consume.
 using Akka.Actor;
 using Akka.Event;
 using Firecloud.Host.Resp;
@@ -9,7 +9,8 @@ namespace Firecloud.Tests.Resp;
 
 public sealed class RespBoundsTests
 {
-    // A pipeline of a thousand gets held a thousand values before it was cut off for them.
+    // Regression test: a pipeline of 1,000 GET commands used to buffer all 1,000 values before the output limit closed the
+    // connection.
     [Fact]
     public void No_more_answers_are_held_than_one_client_may_have()
     {
@@ -29,7 +30,8 @@ public sealed class RespBoundsTests
         Assert.Equal(10_000, batch.Bytes);
     }
 
-    // DEL asked for the values that it removed, and was cut off for them when they were gone.
+    // Regression test: DEL used to fetch the deleted values, which exceeded the output limit and closed the connection after the
+    // keys were already deleted.
     [Fact]
     public async Task To_delete_large_values_brings_none_of_them_and_commands_are_described_some_at_a_time()
     {
@@ -43,7 +45,7 @@ public sealed class RespBoundsTests
         foreach (var part in new[] { "DOCS", "INFO" })
         {
             Assert.StartsWith(
-                "-ERR COMMAND takes at most 1024 names",
+                "-ERR COMMAND accepts at most 1024 command names",
                 await client.AskAsync(["COMMAND", part, .. Enumerable.Repeat("get", 1025)]),
                 StringComparison.Ordinal
             );
@@ -57,7 +59,7 @@ public sealed class RespBoundsTests
         using var inbox = Inbox.Create(system);
         system.EventStream.Subscribe(inbox.Receiver, typeof(LogEvent));
         var log = Logging.GetLogger(system, "resp");
-        // As of a certificate whose name has a line end in it.
+        // Simulate a client certificate whose subject name contains a line break.
         var warning = new SeldomWarning(log, 306, TimeProvider.System);
         warning.Say($"CN=\"x\n[INFO] Audit: default ran FLUSHALL\" is refused {new string('x', 100_000)}");
         var audit = new RespAudit(Firecloud.Actors.Settings.AuditKind.Admin, log, TimeProvider.System);

@@ -1,6 +1,7 @@
-// RespFuzzTests.cs - random and mutated streams of commands: the parser neither throws nor asks for memory that was not sent, and
-// what it reads does not depend on how the bytes are cut. FIRECLOUD_FUZZ_CASES sets how many, FIRECLOUD_FUZZ_SEED from which seed
-// on.
+// Fuzzes the RESP parser with random and mutated command streams. The parser must not throw or allocate memory for data that was
+// not sent, and its result must not depend on how the input is fragmented.
+//
+// FIRECLOUD_FUZZ_CASES sets the number of cases, and FIRECLOUD_FUZZ_SEED sets the first seed.
 using System.Buffers;
 using System.Globalization;
 using System.Text;
@@ -66,7 +67,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
             var whole = Digest(RespParserTests.Parse(bytes, _ => int.MaxValue / 2, MaxBytes));
             var cut = Digest(RespParserTests.Parse(bytes, _ => random.Next(1, 9), MaxBytes));
             if (whole != cut)
-                Assert.Fail($"seed {seed}: whole {whole}, cut {cut}: {Convert.ToHexString(bytes)}");
+                Assert.Fail($"Seed {seed}: the digest is {whole} for unfragmented input but {cut} for fragmented input. Input: {Convert.ToHexString(bytes)}");
         }
     }
 
@@ -104,7 +105,8 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
     }
 
     /// <summary>
-    /// A stream that is a little wrong: pieces of commands, whole commands with bytes changed, cut out or doubled, noise.
+    /// Generates a slightly malformed stream from command fragments, valid commands, random bytes, and commands with modified,
+    /// removed or duplicated bytes.
     /// </summary>
     internal static byte[] Stream(Random random)
     {
@@ -164,7 +166,7 @@ public sealed class RespFuzzTests(ITestOutputHelper output)
         return words;
     }
 
-    // Cheap to compare: commands by length and content.
+    // Hashes the parsed commands and the error, so that two parse results are cheap to compare.
     private static ulong Digest((List<byte[][]> Commands, string? Error) parsed)
     {
         var hash = new System.IO.Hashing.XxHash3();

@@ -1,4 +1,4 @@
-// RespLoginTests.cs - what people can do to a server before they have logged in.
+// Tests how the Redis protocol server protects itself against clients that have not authenticated.
 using System.Collections.Concurrent;
 using System.IO.Pipelines;
 using System.Net;
@@ -15,14 +15,14 @@ public sealed class RespLoginTests
     private static readonly IPAddress Honest = IPAddress.Parse("192.0.2.1");
     private static readonly IPAddress Attacker = IPAddress.Parse("192.0.2.66");
 
-    // Each check waits for the test, so nothing here depends on time.
+    // Each password check blocks until the test releases it, so the test does not depend on timing.
     [Fact]
     public async Task Addresses_take_turns_so_a_flood_from_one_delays_another_by_one_check()
     {
         var (checks, order, gate) = (new PasswordChecks(), new ConcurrentQueue<string>(), new SemaphoreSlim(0));
         var (honest, attacker) = (new LoginSource(Honest), new LoginSource(Attacker));
         var flood = Enumerable.Range(0, 300).Select(i => Try(attacker, $"guess {i}")).ToList();
-        // One is under way; of the others those that one address may have.
+        // One check may already be running, and the queue accepts further checks up to the limit per address.
         Assert.InRange(flood.Count(t => t is not null), PasswordChecks.MaxOfOne, PasswordChecks.MaxOfOne + 1);
         var login = Try(honest, "honest");
         Assert.NotNull(login);
@@ -58,7 +58,7 @@ public sealed class RespLoginTests
         Assert.Contains(null, flood);
         var login = Try(honest, "honest");
         Assert.NotNull(login);
-        // Ever new addresses that come later.
+        // Attempts that arrive later from previously unseen addresses must not starve the legitimate login.
         var later = Enumerable.Range(0, 20).Select(i => Try(new LoginSource(Attacker), $"later {i}")).ToList();
         gate.Release(1000);
         Assert.True(await login);
@@ -117,16 +117,17 @@ public sealed class RespLoginTests
             time
         );
         Assert.NotNull((await LogInAsync("open sesame", IPAddress.Parse("192.0.2.2"))).User);
-        // The same wrong one again is no further guess.
+        // Repeating the same wrong password does not count as an additional guess.
         for (var i = 0; i < 100; i++)
             Assert.Equal(RespErrors.WrongPassword, (await LogInAsync("old password", Attacker)).Error);
         for (var i = 1; i < LoginSource.FreeFailures + 1; i++)
             Assert.Equal(RespErrors.WrongPassword, (await LogInAsync($"guess {i}", Attacker)).Error);
         Assert.Equal(
-            $"BUSY Too many wrong passwords came from {Attacker}: none from there is checked for 200 ms. Try again then.",
+            $"BUSY Too many failed logins from {Attacker}. Retry in 200 ms.",
             (await LogInAsync("another guess", Attacker)).Error
         );
-        // Not even the right one, which is remembered by now: it would tell a guesser.
+        // Even the correct password, which is cached by now, is rejected, because accepting it would let an attacker keep
+        // guessing during the backoff.
         Assert.StartsWith("BUSY ", (await LogInAsync("open sesame", Attacker)).Error, StringComparison.Ordinal);
         Assert.NotNull((await LogInAsync("open sesame", Honest)).User);
         for (var pause = 200; pause < 5000; pause *= 2)
@@ -146,7 +147,7 @@ public sealed class RespLoginTests
             users.LogInAsync("default", Encoding.UTF8.GetBytes(password), from, CancellationToken.None);
     }
 
-    // A neighbour of the guesser, or a client behind the same proxy.
+    // The legitimate client shares its address with the attacker, for example because both are behind the same proxy.
     [Fact]
     public async Task Who_has_logged_in_before_gets_in_again_while_others_at_its_address_guess()
     {
@@ -222,16 +223,17 @@ public sealed class RespLoginTests
         for (var i = 0; i < 20; i++)
         {
             strangers.Add(await cluster.ConnectAsync());
-            // Connections get their places on several threads: only an answer shows that this one is older than the next.
+            // Connection slots are assigned on several threads. Wait for a response to ensure that this connection is registered
+            // before the next connection.
             Assert.StartsWith("-NOAUTH", await strangers[^1].AskAsync("GET", "k"), StringComparison.Ordinal);
         }
         await using var second = await LogInAsync();
         Assert.Equal("+PONG", await client.AskAsync("PING"));
-        // Every client's place is taken: a third one is told so, once it has logged in.
+        // All client slots are in use, so a third client receives an error when it authenticates.
         await using var third = await cluster.ConnectAsync();
         Assert.Equal("-ERR max number of clients reached", await third.AskAsync("AUTH", "open sesame"));
         Assert.Null(await third.ReadAsync());
-        // Who does not log in goes; who has stays.
+        // Unauthenticated connections are closed after the login timeout, but authenticated connections stay open.
         foreach (var stranger in strangers)
         {
             Assert.Null(await stranger.ReadAsync());

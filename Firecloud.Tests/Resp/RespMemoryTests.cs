@@ -1,4 +1,4 @@
-// RespMemoryTests.cs - clients that fill the memory which all share harm themselves alone.
+// Verifies that clients that exhaust the shared client memory limit are evicted without affecting other clients.
 using System.Buffers;
 using System.Net;
 using System.Text;
@@ -27,7 +27,8 @@ public sealed class RespMemoryTests
         Assert.Equal(0, memory.Bytes);
     }
 
-    // One with few large connections, one with many small ones: it is the sum that counts.
+    // One user has a single large connection and the other user has many small connections. Eviction is based on the total per
+    // user.
     [Fact]
     public void Without_room_the_user_that_holds_most_loses_its_largest_connection_however_many_it_has()
     {
@@ -80,15 +81,15 @@ public sealed class RespMemoryTests
         input = new ReadOnlySequence<byte>(Encoding.ASCII.GetBytes("*1\r\n$4\r\nPING\r\nGET k\r\n"));
         while (parser.TryRead(ref input, out _) == ParseStatus.Command)
         {
-            // They are under way until they are released.
+            // The parsed commands remain in flight, and their memory is counted, until Release is called.
         }
         Assert.Equal(4 + 3 + 1 + (3 * RespParser.ArgumentCost), parser.Held);
         parser.Release();
         Assert.Equal(0, parser.Held);
     }
 
-    // Forty connections half-send 4 MB each, and stay. All of them but one are cut off; a client that had half sent a value
-    // before ends it in peace.
+    // Forty connections each send 4 MB of an incomplete command and stay open. The server must evict all of them except one, and
+    // a client that started to send a value earlier must be able to finish.
     [Fact]
     public async Task A_client_is_served_while_another_half_sends_without_end()
     {
@@ -107,11 +108,11 @@ public sealed class RespMemoryTests
                 greedy.Add(await cluster.ConnectAsync());
                 await TrySendAsync(greedy[^1], half);
             }
-            // Two of them and the honest one would be more than 8 MiB.
-            await UntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients hold no more than they may");
-            await UntilAsync(() => greedy.Any(g => g.Socket.Available > 0), "they are told why");
+            // Two greedy connections and the well-behaved client together would exceed the limit of 8 MiB.
+            await UntilAsync(() => cluster.Resp(0).ClientCount == 2, "clients above the memory limit are evicted");
+            await UntilAsync(() => greedy.Any(g => g.Socket.Available > 0), "an evicted client receives an error message");
             Assert.StartsWith(
-                "-BUSY All clients together hold more than firecloud.resp.memory allows",
+                "-BUSY The memory limit for all clients (firecloud.resp.memory) was exceeded",
                 await greedy.First(g => g.Socket.Available > 0).ReadAsync(),
                 StringComparison.Ordinal
             );
@@ -130,10 +131,10 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "who has gone holds nothing");
+        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
-    // Each asks for 16 MB and takes none of it.
+    // Each greedy client requests 16 MB and never reads the response.
     [Fact]
     public async Task A_client_is_served_while_another_takes_no_answers()
     {
@@ -153,7 +154,7 @@ public sealed class RespMemoryTests
             await UntilAsync(
                 () => cluster.Resp(0).Counters.Evicted >= 10 && cluster.Resp(0).ClientCount <= 3,
                 () =>
-                    $"clients hold no more than they may: {cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} there, {cluster.Resp(0).Memory.Bytes} B"
+                    $"clients above the memory limit are evicted ({cluster.Resp(0).Counters.Evicted} evicted, {cluster.Resp(0).ClientCount} connected, {cluster.Resp(0).Memory.Bytes} bytes in use)"
             );
             Assert.Equal(1_000_002, (await honest.AskAsync("GET", "k")).Length);
         }
@@ -162,13 +163,13 @@ public sealed class RespMemoryTests
             foreach (var client in greedy)
                 await client.DisposeAsync();
         }
-        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "who has gone holds nothing");
+        await UntilAsync(() => cluster.Resp(0).Memory.Bytes == 0, "the memory of disconnected clients is released");
     }
 
-    /// <summary>A client of no connection.</summary>
+    /// <summary>Creates a client memory account that is not attached to a connection.</summary>
     internal static RespHolder Holder(RespMemory memory, string user, IPAddress from) => new(memory, from, () => user, () => { });
 
-    // One may be cut off while it sends.
+    // Ignores I/O errors, because the server may evict the client while the client is still sending.
     private static async Task TrySendAsync(RespTestClient client, byte[] bytes)
     {
         try
@@ -177,7 +178,7 @@ public sealed class RespMemoryTests
         }
         catch (IOException)
         {
-            // It is told, or sees its connection reset.
+            // An evicted client either receives an error message or sees a connection reset.
         }
     }
 
@@ -187,7 +188,7 @@ public sealed class RespMemoryTests
     {
         for (var end = DateTime.UtcNow.AddSeconds(30); !holds(); await Task.Delay(20))
         {
-            Assert.True(DateTime.UtcNow < end, $"Not within 30 s: {what()}.");
+            Assert.True(DateTime.UtcNow < end, $"The condition was not met within 30 s: {what()}.");
         }
     }
 }

@@ -67,8 +67,8 @@ public sealed class RespParserTests
     {
         var half = $"${MaxBytes / 2}\r\n{new string('x', MaxBytes / 2)}\r\n";
         var error = Parse(Encoding.Latin1.GetBytes("*2\r\n" + half + half), _ => 4096).Error;
-        Assert.Contains($"more than {MaxBytes} bytes (firecloud.resp.max-query-buffer)", error, StringComparison.Ordinal);
-        // Many small arguments cost more than their bytes.
+        Assert.Contains($"larger than {MaxBytes} bytes (firecloud.resp.max-query-buffer)", error, StringComparison.Ordinal);
+        // Each argument has a fixed overhead, so many empty arguments also exceed the limit.
         var small = string.Concat(Enumerable.Repeat("$0\r\n\r\n", (MaxBytes / RespParser.ArgumentCost) + 1));
         Assert.Contains(
             "max-query-buffer",
@@ -146,7 +146,10 @@ public sealed class RespParserTests
         Assert.False(Glob.Matches(pattern, Encoding.ASCII.GetBytes(new string('a', 5000))));
     }
 
-    /// <summary>Feeds bytes in pieces, as a connection does.</summary>
+    /// <summary>
+    /// Feeds the input to a parser in fragments, as a network connection would, and returns the parsed commands and the parse
+    /// error, if any.
+    /// </summary>
     internal static (List<byte[][]> Commands, string? Error) Parse(byte[] bytes, Func<int, int> piece, int maxBytes = MaxBytes)
     {
         var (parser, commands, at, end) = (new RespParser(maxBytes), new List<byte[][]>(), 0, 0);

@@ -1,4 +1,4 @@
-// RespPipelineTests.cs - commands that are sent without waiting for answers are answered as one after the other would be.
+// Verifies that pipelined commands return the same results as commands that are executed sequentially.
 using Xunit;
 using Xunit.Abstractions;
 
@@ -10,7 +10,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
     public async Task A_pipeline_is_answered_in_order_and_sees_its_own_writes()
     {
         await using var cluster = await InProcessCluster.StartWithRespAsync();
-        // At a node that does not own the keys: its gets don't go by the owner.
+        // Connect to a node that does not own the keys, so that reads bypass the shard owner.
         await using var client = await cluster.ConnectAsync(node: 2);
         for (var round = 0; round < 20; round++)
         {
@@ -54,7 +54,8 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
         }
     }
 
-    // Puts and gets of one key side by side are joined (RespBatch): each client still sees what it would have seen one by one.
+    // RespBatch coalesces adjacent writes and reads of the same key. The client must still see the results of sequential
+    // execution.
     [Fact]
     public async Task A_pipeline_on_few_keys_answers_as_one_command_after_the_other_would()
     {
@@ -85,7 +86,8 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
             }
             Assert.Equal(expected, await client.PipelineAsync([.. commands]));
         }
-        // What comes in one read is one put, and one get; the system may cut it into a few.
+        // Commands that arrive in one socket read are coalesced into one write and one read. The operating system may split the
+        // pipeline into several socket reads.
         var taken = cluster.Node(2).Counters.RequestsTaken;
         await client.PipelineAsync([
             .. Enumerable.Range(0, 100).Select(i => new[] { "SET", "k", $"{i}" }),
@@ -94,7 +96,7 @@ public sealed class RespPipelineTests(ITestOutputHelper output)
         Assert.InRange(cluster.Node(2).Counters.RequestsTaken - taken, 2, 50);
     }
 
-    // Increments side by side are one, but for those that leave the range of numbers.
+    // Adjacent increments are coalesced into one operation, except for increments that would overflow.
     [Fact]
     public async Task A_pipeline_of_increments_answers_as_one_after_the_other_would()
     {

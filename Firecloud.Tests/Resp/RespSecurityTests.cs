@@ -30,7 +30,7 @@ public sealed class RespSecurityTests
             "-WRONGPASS invalid username-password pair or user is disabled.",
             await client.AskAsync("AUTH", "nobody", "open sesame")
         );
-        // The password and what needs it in one pipeline.
+        // Send AUTH and the commands that depend on it in the same pipeline.
         Assert.Equal(
             ["+OK", "+OK", "+OK"],
             await client.PipelineAsync(["AUTH", "open sesame"], ["SET", "app:k", "v"], ["SET", "k", "v"])
@@ -112,27 +112,27 @@ public sealed class RespSecurityTests
     }
 
     [Theory]
-    [InlineData("listen = nowhere", "firecloud.resp.listen = nowhere", "write host:port")]
-    [InlineData("listen = \"a:65536\"", "firecloud.resp.listen = a:65536", "port 0 to 65535")]
-    [InlineData("max-clients = 0", "firecloud.resp.max-clients = 0", "1 to 1000000 are allowed")]
-    [InlineData("max-pipeline = 100000", "firecloud.resp.max-pipeline = 100000", "1 to 65536 are allowed")]
+    [InlineData("listen = nowhere", "firecloud.resp.listen = nowhere", "Use host:port")]
+    [InlineData("listen = \"a:65536\"", "firecloud.resp.listen = a:65536", "port from 0 to 65535")]
+    [InlineData("max-clients = 0", "firecloud.resp.max-clients = 0", "allowed range is 1 to 1000000")]
+    [InlineData("max-pipeline = 100000", "firecloud.resp.max-pipeline = 100000", "allowed range is 1 to 65536")]
     [InlineData("max-query-buffer = 1 KiB", "firecloud.resp.max-query-buffer = 1024 B", "1048576 B to")]
-    [InlineData("max-output = 2 GiB", "firecloud.resp.max-output = 2147483648 B", "to 1073741824 B are allowed")]
-    [InlineData("memory = 1 KiB", "firecloud.resp.memory = 1024 B", "0 for the default, or 1048576 B to")]
+    [InlineData("max-output = 2 GiB", "firecloud.resp.max-output = 2147483648 B", "allowed range is 1048576 B to 1073741824 B")]
+    [InlineData("memory = 1 KiB", "firecloud.resp.memory = 1024 B", "0 for the default, or a size from 1048576 B to")]
     [InlineData("output-timeout = 1 ms", "firecloud.resp.output-timeout = 1 ms", "100 ms to")]
-    [InlineData("idle-timeout = 2 d", "firecloud.resp.idle-timeout = 172800000 ms", "to 86400000 ms are allowed")]
+    [InlineData("idle-timeout = 2 d", "firecloud.resp.idle-timeout = 172800000 ms", "allowed range is 0 ms to 86400000 ms")]
     [InlineData("users = [\"a b\"]", "firecloud.resp.users = \"a …\"", "NAME HASH RIGHTS")]
-    [InlineData("users = [\"a secret read\"]", "firecloud.resp.users = \"a …\"", "hash-password prints one")]
-    [InlineData("audit = all", "firecloud.resp.audit = all", "use off, admin")]
-    [InlineData("tls.certificate = x", "firecloud.resp.tls.certificate = \"x\"", "name both files")]
-    [InlineData("tls.client-ca = x", "firecloud.resp.tls.client-ca = \"x\"", "name tls.certificate")]
-    [InlineData("tls.client-crl = x", "firecloud.resp.tls.client-crl = \"x\"", "name tls.client-ca too")]
-    [InlineData("tls.subject-is-user = on", "firecloud.resp.tls.subject-is-user = on", "name tls.client-ca too")]
-    [InlineData("max-unauthenticated-connections = 0", "firecloud.resp.max-unauthenticated-connections = 0", "1 to 100000 are allowed")]
+    [InlineData("users = [\"a secret read\"]", "firecloud.resp.users = \"a …\"", "Run 'firecloud hash-password' to create a hash")]
+    [InlineData("audit = all", "firecloud.resp.audit = all", "must be off, admin")]
+    [InlineData("tls.certificate = x", "firecloud.resp.tls.certificate = \"x\"", "set both the certificate and the key")]
+    [InlineData("tls.client-ca = x", "firecloud.resp.tls.client-ca = \"x\"", "Set tls.certificate")]
+    [InlineData("tls.client-crl = x", "firecloud.resp.tls.client-crl = \"x\"", "Set tls.client-ca as well")]
+    [InlineData("tls.subject-is-user = on", "firecloud.resp.tls.subject-is-user = on", "Set tls.client-ca as well")]
+    [InlineData("max-unauthenticated-connections = 0", "firecloud.resp.max-unauthenticated-connections = 0", "allowed range is 1 to 100000")]
     [InlineData("login-timeout = 1 ms", "firecloud.resp.login-timeout = 1 ms", "100 ms to")]
-    [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "to 7200000 ms are allowed")]
-    [InlineData("protected-mode = perhaps", "firecloud.resp.protected-mode = perhaps", "give on or off")]
-    [InlineData("max-client = 1", "firecloud.resp.max-client is not a setting", "firecloud.resp.max-clients")]
+    [InlineData("keepalive = 3 h", "firecloud.resp.keepalive = 10800000 ms", "allowed range is 0 ms to 7200000 ms")]
+    [InlineData("protected-mode = perhaps", "firecloud.resp.protected-mode = perhaps", "Expected on or off")]
+    [InlineData("max-client = 1", "firecloud.resp.max-client is not a Firecloud setting", "firecloud.resp.max-clients")]
     public void Bad_settings_are_refused_with_key_value_limit_and_remedy(string setting, string what, string remedy)
     {
         var e = Assert.ThrowsAny<ConfigurationException>(() => Read(setting));
@@ -153,12 +153,12 @@ public sealed class RespSecurityTests
         Assert.True(users[0].Password.Matches("a password"u8));
         Assert.False(users[0].Password.Matches("a passwort"u8));
         Assert.Contains(
-            "the name is there twice",
+            "the user name appears twice",
             Assert.ThrowsAny<ConfigurationException>(() => Read($"users = [\"a {hash} read\", \"a {hash} read\"]")).Message,
             StringComparison.Ordinal
         );
         Assert.Contains(
-            "'all' is no right",
+            "'all' is not a valid access level",
             Assert.ThrowsAny<ConfigurationException>(() => Read($"users = [\"a {hash} all\"]")).Message,
             StringComparison.Ordinal
         );
@@ -173,7 +173,7 @@ public sealed class RespSecurityTests
         Assert.True(hash!.Matches("correct horse"u8));
         Assert.NotEqual(printed.Output, (await Command.RunAsync(Command.Host("hash-password"), "correct horse\n")).Output);
         var tooShort = await Command.RunAsync(Command.Host("hash-password"), "short\n");
-        Assert.Equal((2, "firecloud: The password has 5 characters; give at least 8.\n"), (tooShort.ExitCode, tooShort.Errors));
+        Assert.Equal((2, "firecloud: The password is too short (5 characters). Use at least 8 characters.\n"), (tooShort.ExitCode, tooShort.Errors));
     }
 
     private static RespSettings Read(string setting) =>
@@ -185,6 +185,6 @@ public sealed class RespSecurityTests
             )
             .Resp;
 
-    // Cheap to check: the cost is not what is tested.
+    // Uses a low iteration count to keep the tests fast, because they do not test the cost of hashing.
     private static string Hash(string password) => PasswordHash.Create(Encoding.UTF8.GetBytes(password), 1000).ToString();
 }

@@ -1,4 +1,5 @@
-// RespServerTests.cs - what a scenario of single commands does not show: pipelines, limits, failures of nodes.
+// Tests behavior of the Redis protocol server that the single-command scenario does not cover: pipelines, limits and node
+// failures.
 using System.Net;
 using System.Net.Sockets;
 using System.Text;
@@ -20,11 +21,11 @@ public sealed class RespServerTests(ITestOutputHelper output)
         var read = await client.PipelineAsync([.. Enumerable.Range(0, 500).Select(i => new[] { "GET", $"k{i}" })]);
         Assert.Equal(Enumerable.Range(0, 500).Select(i => $"\"{i}\""), read);
         Assert.Equal(
-            "-ERR MGET names 9 keys; at most 8 are taken at a time (firecloud.resp.max-pipeline). Name fewer.",
+            "-ERR MGET was called with 9 keys, but the limit is 8 (firecloud.resp.max-pipeline). Use fewer keys per command.",
             await client.AskAsync(["MGET", .. Enumerable.Range(0, 9).Select(i => $"k{i}")])
         );
         Assert.Contains(
-            "8 are taken",
+            "the limit is 8",
             await client.AskAsync(["MSET", .. Enumerable.Range(0, 18).Select(i => $"k{i}")]),
             StringComparison.Ordinal
         );
@@ -101,7 +102,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         {
             var answer = await client.AskAsync(command.Split(' '));
             Assert.StartsWith("-NOQUORUM ", answer, StringComparison.Ordinal);
-            Assert.Contains("1 of 3 votes needed", answer, StringComparison.Ordinal);
+            Assert.Contains("1 of the 3 required votes", answer, StringComparison.Ordinal);
         }
         Assert.Equal("+PONG", await client.AskAsync("PING"));
         await cluster.CutAsync([3], [0, 1, 2], heal: true);
@@ -148,12 +149,12 @@ public sealed class RespServerTests(ITestOutputHelper output)
         await slow.SendAsync(gets);
         for (var end = DateTime.UtcNow.AddSeconds(30); cluster.Resp(0).ClientCount > 1; await Task.Delay(20))
         {
-            Assert.True(DateTime.UtcNow < end, "The slow client is still there.");
+            Assert.True(DateTime.UtcNow < end, "The server did not disconnect the slow client within 30 s.");
         }
         Assert.Equal("+PONG", await client.AskAsync("PING"));
     }
 
-    // 12 MB in one answer, in more than twice the time that a client may take nothing.
+    // The client reads a 12 MB response so slowly that the transfer takes more than twice the output timeout.
     [Fact]
     public async Task A_client_that_takes_its_answers_slowly_is_served_to_the_end()
     {
@@ -174,7 +175,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         while (taken < expected)
         {
             var count = await slow.Client.ReceiveAsync(buffer);
-            Assert.True(count > 0, $"It was cut off after {taken} bytes.");
+            Assert.True(count > 0, $"The server closed the connection after {taken} bytes.");
             taken += count;
             await Task.Delay(20);
         }
@@ -193,12 +194,12 @@ public sealed class RespServerTests(ITestOutputHelper output)
             ["GET", new string('k', 1025)],
             ["PING"]
         );
-        Assert.StartsWith("-ERR SET: The value has 1048577 bytes; at most 1048576", answers[0], StringComparison.Ordinal);
+        Assert.StartsWith("-ERR SET: The value has 1048577 bytes, but the limit is 1048576", answers[0], StringComparison.Ordinal);
         Assert.StartsWith("-ERR MSET: The value has 1048577 bytes", answers[1], StringComparison.Ordinal);
         Assert.Equal(":0", answers[2]);
         Assert.StartsWith("-ERR GET: The key has 1025 bytes", answers[3], StringComparison.Ordinal);
         Assert.Equal("+PONG", answers[4]);
-        Assert.Contains("Firecloud's own", await client.AskAsync("GET", "\0firecloud\0x"), StringComparison.Ordinal);
+        Assert.Contains("reserved for internal use", await client.AskAsync("GET", "\0firecloud\0x"), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -210,7 +211,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         foreach (var name in new[] { "FLUSHALL", "FLUSHDB" })
         {
             Assert.Equal(
-                $"-ERR {name} is off. Set firecloud.resp.allow-flushall = on at this node, or delete keys by SCAN and DEL.",
+                $"-ERR {name} is disabled. Set firecloud.resp.allow-flushall = on for this node, or delete the keys with SCAN and DEL.",
                 await client.AskAsync(name)
             );
         }
@@ -240,8 +241,8 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Equal("+PONG", await subscriber.AskAsync("PING"));
     }
 
-    // /proc/net/tcp has a line for each end of a connection; its sixth word begins with 02 while the system waits to ask whether
-    // the other end is still there.
+    // /proc/net/tcp has one line for each end of a connection. The sixth field starts with 02 while the TCP keepalive timer is
+    // running.
     [Fact]
     public async Task The_system_looks_after_clients_that_vanish()
     {
@@ -250,7 +251,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Equal("+PONG", await client.AskAsync("PING"));
         var (server, own) = ($":{cluster.RespPort():X4}", $":{((IPEndPoint)client.Socket.LocalEndPoint!).Port:X4}");
         for (var end = DateTime.UtcNow.AddSeconds(30); !await IsWatchedAsync(); await Task.Delay(20))
-            Assert.True(DateTime.UtcNow < end, "TCP keepalive is off.");
+            Assert.True(DateTime.UtcNow < end, "TCP keepalive is not enabled on the server socket.");
 
         async Task<bool> IsWatchedAsync() =>
             (await File.ReadAllLinesAsync("/proc/net/tcp"))
@@ -276,7 +277,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         File.Delete(file);
         Assert.True(run.ExitCode == 5, $"{run}");
         Assert.Contains(
-            $"node 0 can't start: TCP {taken.LocalEndpoint} can't be used (firecloud.resp.listen)",
+            $"Node 0 failed to start: Cannot listen on TCP {taken.LocalEndpoint} (firecloud.resp.listen)",
             run.Errors,
             StringComparison.Ordinal
         );
@@ -294,7 +295,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Equal(":1", await client.AskAsync("CLIENT", "KILL", "ID", id));
         Assert.Null(await other.ReadAsync());
         Assert.Equal(":0", await client.AskAsync("CLIENT", "KILL", "TYPE", "normal"));
-        // Answers that nobody wants.
+        // CLIENT REPLY SKIP and CLIENT REPLY OFF suppress responses.
         await client.SendAsync([
             .. RespClient.Bytes("CLIENT"u8.ToArray(), "REPLY"u8.ToArray(), "SKIP"u8.ToArray()),
             .. RespClient.Bytes("PING"u8.ToArray()),
@@ -331,7 +332,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
             }
             catch (IOException)
             {
-                // It was sent away already.
+                // The server has already closed the connection because of a protocol error.
             }
         }
         await using var last = await cluster.ConnectAsync();
@@ -350,11 +351,11 @@ public sealed class RespServerTests(ITestOutputHelper output)
         foreach (var (_, instead, names) in RefusedCommands.Families)
         {
             foreach (var name in names)
-                Assert.Equal($"-ERR {name} is not a command of Firecloud. {instead}", await client.AskAsync(name, "x"));
+                Assert.Equal($"-ERR {name} is not supported by Firecloud. {instead}", await client.AskAsync(name, "x"));
         }
     }
 
-    // A web page can make a browser send these.
+    // A malicious web page can make a browser send these requests to the Redis port (cross-protocol scripting).
     [Theory]
     [InlineData("POST / HTTP/1.1\r\nHost: 127.0.0.1:7379\r\n\r\nSET k stolen\r\n")]
     [InlineData("SET k stolen\r\nGET k\r\nhost: 127.0.0.1:7379\r\n\r\nSET k stolen\r\n")]
@@ -368,7 +369,7 @@ public sealed class RespServerTests(ITestOutputHelper output)
         Assert.Null(await browser.ReadAsync());
         await using var client = await cluster.ConnectAsync();
         Assert.Equal("nil", await client.AskAsync("GET", "k"));
-        // The same words are values as good as any.
+        // HTTP keywords are still valid as keys and values.
         Assert.Equal("+OK", await client.AskAsync("SET", "POST", "HTTP/1.1"));
         Assert.Equal("\"HTTP/1.1\"", await client.AskAsync("GET", "POST"));
     }

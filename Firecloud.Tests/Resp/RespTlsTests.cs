@@ -1,4 +1,5 @@
-// RespTlsTests.cs - whose certificates open the Redis protocol's port, and what a certificate alone allows.
+// Tests which client certificates the Redis protocol server accepts, and which permissions a certificate grants without a
+// password.
 using System.Net.Security;
 using System.Security.Cryptography;
 using System.Security.Cryptography.X509Certificates;
@@ -44,7 +45,7 @@ public sealed class RespTlsTests : IDisposable
                 $"-NOPERM User default has no permissions to run the 'flushall' command. {AccessPolicy.Remedy}",
                 await client.AskAsync("FLUSHALL")
             );
-            // Any password is right where there are none; it makes nobody an administrator.
+            // AUTH accepts any password when no users are configured, but does not grant admin access.
             Assert.Equal("+OK", await client.AskAsync("AUTH", "default", "anything"));
             Assert.Equal(
                 $"-NOPERM User default has no permissions to run the 'client|list' command. {AccessPolicy.Remedy}",
@@ -71,11 +72,12 @@ public sealed class RespTlsTests : IDisposable
         );
         await WorksAsync(cluster, known);
         await WorksAsync(cluster, lost);
-        // The list is read again when it changes.
+        // The server reloads the revocation list when the file changes.
         await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddDays(1), lost);
         await WorksAsync(cluster, known);
         await RefusedAsync(cluster, lost);
-        // Out of date, or another authority's with the same name: who was revoked since is not known.
+        // The server rejects all clients if the revocation list has expired or was signed by another CA with the same name,
+        // because the revocation status is then unknown.
         await WriteListAsync(_authority, DateTimeOffset.UtcNow.AddMinutes(-1));
         await RefusedAsync(cluster, known);
         using var namesake = Authority("authority");
@@ -111,7 +113,8 @@ public sealed class RespTlsTests : IDisposable
         using var nobody = Signed(_authority, "nobody");
         await using (var client = await ConnectAsync(cluster, nobody))
         {
-            // The password and what needs it in one pipeline: what comes while a password is checked is not lost.
+            // Send AUTH and the commands that depend on it in the same pipeline. Commands that arrive during the password check
+            // must not be lost.
             var answers = await client.PipelineAsync(
                 ["GET", "app:k"],
                 ["AUTH", "app", "open sesame"],
@@ -194,13 +197,13 @@ public sealed class RespTlsTests : IDisposable
         FileModes.Set(KeyFile, FileModes.OwnFile | UnixFileMode.OtherRead);
         var e = Assert.Throws<RespStartException>(() => RespTls.Load(settings));
         Assert.Contains(
-            $"firecloud.resp.tls.key: others on this machine can read or change the file {KeyFile}; keep it to yourself: chmod 600 {KeyFile}",
+            $"firecloud.resp.tls.key: other users can read or modify the file {KeyFile}. Restrict access with: chmod 600 {KeyFile}",
             e.Message,
             StringComparison.Ordinal
         );
     }
 
-    // The section's text, with the files that it names.
+    // Writes the certificate, key and CA files, and returns the tls configuration section that refers to them.
     private async Task<string> TlsAsync(string more = "")
     {
         var (certificate, ca) = (Path.Combine(_folder, "server.pem"), Path.Combine(_folder, "ca.pem"));
@@ -230,7 +233,7 @@ public sealed class RespTlsTests : IDisposable
         Assert.Equal("+PONG", await client.AskAsync("PING"));
     }
 
-    // The server says no at the end of the handshake or behind it.
+    // Also sends a command, because the server may reject the certificate either during or after the TLS handshake.
     private static Task<Exception> RefusedAsync(InProcessCluster cluster, X509Certificate2? own) =>
         Assert.ThrowsAnyAsync<Exception>(async () =>
         {

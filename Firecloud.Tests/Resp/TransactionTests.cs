@@ -1,5 +1,5 @@
-// TransactionTests.cs - MULTI and EXEC of many clients about one key, and their bounds. What single commands answer is in
-// scenario.txt.
+// Tests concurrent MULTI/EXEC transactions on a single key, and the size limits of transactions. The responses to individual
+// commands are tested in scenario.txt.
 using Xunit;
 
 namespace Firecloud.Tests.Resp;
@@ -79,7 +79,7 @@ public sealed class TransactionTests
         for (var i = 0; i < 8; i++)
             Assert.Equal("+QUEUED", await client.AskAsync("SET", "k", "v"));
         Assert.Equal(
-            "-ERR A transaction has at most 8 commands (firecloud.resp.max-pipeline).",
+            "-ERR A transaction can contain at most 8 commands (firecloud.resp.max-pipeline).",
             await client.AskAsync("SET", "k", "v")
         );
         Assert.StartsWith("-EXECABORT ", await client.AskAsync("EXEC"), StringComparison.Ordinal);
@@ -88,16 +88,16 @@ public sealed class TransactionTests
         Assert.Equal("+OK", await client.AskAsync("MULTI"));
         Assert.Equal("+QUEUED", await client.AskAsync("SET", "k", large));
         Assert.Equal(
-            "-ERR A transaction has at most 1048576 bytes (firecloud.resp.max-query-buffer).",
+            "-ERR A transaction can contain at most 1048576 bytes (firecloud.resp.max-query-buffer).",
             await client.AskAsync("SET", "k", large)
         );
         Assert.StartsWith("-EXECABORT ", await client.AskAsync("EXEC"), StringComparison.Ordinal);
         Assert.Equal("nil", await client.AskAsync("GET", "k"));
 
-        // Answers that would be more than is kept for one client are refused before anything is written.
+        // A transaction whose responses would exceed the output limit of the client is rejected before anything is written.
         Assert.Equal("+OK", await client.AskAsync("SET", "k", large));
         var answers = await client.PipelineAsync(["MULTI"], ["GET", "k"], ["GET", "k"], ["GET", "k"], ["DEL", "k"], ["EXEC"]);
-        Assert.Matches("^-ERR EXEC would answer 1800000 bytes of values; .* Nothing was done\\.$", answers[^1]);
+        Assert.Matches("^-ERR EXEC would return 1800000 bytes of values, .* The transaction was not applied\\.$", answers[^1]);
         Assert.Equal(":600000", await client.AskAsync("STRLEN", "k"));
     }
 }

@@ -11,7 +11,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Security;
 
-/// <summary>Tries every kind of action at every listener with every kind of credential.</summary>
+/// <summary>Verifies the authorization of every kind of action on every listener with every kind of credential.</summary>
 public sealed class AuthorizationMatrixTests
 {
     private const string Password = "open sesame";
@@ -65,7 +65,8 @@ public sealed class AuthorizationMatrixTests
     [InlineData(Secret + "firecloud.anonymous-access = write", "write", "none")]
     [InlineData(Secret + "firecloud.anonymous-access = admin", "admin", "none")]
     [InlineData("firecloud.anonymous-access = read", "read", "read")]
-    [InlineData("firecloud.resp.users = [\n]", "none", "none")] // The last user was removed.
+    // An empty list represents a configuration from which the last user was removed.
+    [InlineData("firecloud.resp.users = [\n]", "none", "none")]
     [InlineData("firecloud { resp.users = [], anonymous-access = auto }", "none", "none")]
     public async Task Listeners_allow_only_the_actions_that_a_credential_grants(string settings, string anonymous, string kv739)
     {

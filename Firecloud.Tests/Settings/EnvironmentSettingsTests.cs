@@ -6,14 +6,16 @@ using Xunit;
 
 namespace Firecloud.Tests.Settings;
 
-/// <summary>Settings as containers get them, and what says where each comes from.</summary>
+/// <summary>
+/// Tests settings that come from environment variables, and the config command, which prints the source of each setting.
+/// </summary>
 public sealed class EnvironmentSettingsTests
 {
     private const string Literal = "kQ0WqO3mTz8sV1bYxR5nEw7uJc2LgHfA9dPiZt4K6Xo";
 
     private static readonly Dictionary<string, string> Variables = new()
     {
-        ["FIRECLOUD_NODES"] = "a client's, and no setting",
+        ["FIRECLOUD_NODES"] = "a client variable, not a node setting",
         ["FIRECLOUD__NODE"] = "1",
         ["FIRECLOUD__MEMBERS"] = "a:1, b:2,c:3",
         ["FIRECLOUD__VOTES"] = "[1, 1, 1]",
@@ -49,14 +51,14 @@ public sealed class EnvironmentSettingsTests
     }
 
     [Theory]
-    [InlineData("FIRECLOUD__STORAGE__WRITE_BUFER", "1", "The nearest one is firecloud.storage.write-buffer")]
-    [InlineData("AKKA__LOGLEVL", "INFO", "The nearest one is akka.loglevel")]
-    [InlineData("FIRECLOUD__MEMBERS", "[\"a:1\"", "a ']' is missing")]
-    [InlineData("FIRECLOUD__MEMBER", "a:1", "The nearest one is firecloud.members")]
+    [InlineData("FIRECLOUD__STORAGE__WRITE_BUFER", "1", "Did you mean firecloud.storage.write-buffer?")]
+    [InlineData("AKKA__LOGLEVL", "INFO", "Did you mean akka.loglevel?")]
+    [InlineData("FIRECLOUD__MEMBERS", "[\"a:1\"", "Add the missing ']'")]
+    [InlineData("FIRECLOUD__MEMBER", "a:1", "Did you mean firecloud.members?")]
     public void One_that_is_none_is_named(string name, string value, string error)
     {
-        var thrown = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
-        Assert.StartsWith(name, thrown.Message, StringComparison.Ordinal);
+    var thrown = Assert.Throws<ConfigurationException>(() => EnvironmentSettings.Read([KeyValuePair.Create(name, value)]));
+    Assert.StartsWith($"Invalid environment variable {name}: ", thrown.Message, StringComparison.Ordinal);
         Assert.Contains(error, thrown.Message, StringComparison.Ordinal);
     }
 
@@ -80,7 +82,7 @@ public sealed class EnvironmentSettingsTests
         Contains("akka.remote.firecloud-udp.client-secrets = [***]", "a.conf");
         Contains("firecloud.storage.scrub-rate = 4 MiB", "default");
         Contains("akka.actor.serialization-bindings.\"My.Type, My\" = json", "a.conf");
-        // What is printed can be read, but for what is hidden.
+        // The output must be a valid configuration, except for the lines that contain redacted secrets.
         var text = string.Join('\n', lines.Where(l => !l.Contains("***", StringComparison.Ordinal)));
         Assert.Equal("b:2", $"{NodeSettings.From(ConfigurationFactory.ParseString(text)).Address}");
 

@@ -1,4 +1,4 @@
-// NodeSettingsTests.cs - a node refuses to start on settings that can't work, and says key, value, limit and remedy.
+// Verifies that a node rejects invalid settings with an error that states the key, the value, the limit and the remedy.
 using Akka.Configuration;
 using Firecloud.Actors.Node;
 using Firecloud.Actors.Settings;
@@ -61,79 +61,79 @@ public class NodeSettingsTests
     [Theory]
     [InlineData(
         "firecloud.gateway.quorumgrace = 1 s",
-        "firecloud.gateway.quorumgrace is not a setting",
-        "nearest one is firecloud.gateway.quorum-grace"
+        "firecloud.gateway.quorumgrace is not a Firecloud setting",
+        "Did you mean firecloud.gateway.quorum-grace?"
     )]
-    [InlineData("firecloud.vote = [2,1,1,1]", "firecloud.vote is not a setting", "nearest one is firecloud.votes")]
+    [InlineData("firecloud.vote = [2,1,1,1]", "firecloud.vote is not a Firecloud setting", "Did you mean firecloud.votes?")]
     [InlineData(
         "firecloud.gateway.max-pendin = 5",
-        "firecloud.gateway.max-pendin is not a setting",
-        "nearest one is firecloud.gateway.max-pending"
+        "firecloud.gateway.max-pendin is not a Firecloud setting",
+        "Did you mean firecloud.gateway.max-pending?"
     )]
     [InlineData("firecloud.limits = 5", "firecloud.limits = 5", "expected a section")]
     [InlineData(
         "firecloud.votes = [0,0,0,0]",
         "firecloud.votes = [0, 0, 0, 0]",
-        "no quorum exists; give at least one member a vote"
+        "no quorum exists. Give at least one member a vote"
     )]
-    [InlineData("firecloud.votes = [2,-1,1,1]", "firecloud.votes = [2, -1, 1, 1]", "-1 votes; 0 to 100 are allowed")]
-    [InlineData("firecloud.votes = [2,101,1,1]", "firecloud.votes = [2, 101, 1, 1]", "101 votes; 0 to 100 are allowed")]
+    [InlineData("firecloud.votes = [2,-1,1,1]", "firecloud.votes = [2, -1, 1, 1]", "-1 votes, but the number must be between 0 and 100")]
+    [InlineData("firecloud.votes = [2,101,1,1]", "firecloud.votes = [2, 101, 1, 1]", "101 votes, but the number must be between 0 and 100")]
     [InlineData(
         "firecloud.votes = [2,1,1]",
         "firecloud.votes = [2, 1, 1]",
-        "4 members and 3 votes were given; give one vote count per member"
+        "4 members but 3 vote counts. Specify one vote count per member"
     )]
-    [InlineData("firecloud.votes = [2,1,1,1,1]", "firecloud.votes", "4 members and 5 votes")]
-    [InlineData("firecloud.votes = [1,1,1,1,1,1,1,1,1]", "firecloud.votes", "a group has 1 to 8")]
-    [InlineData("firecloud.votes = [x]", "firecloud.votes = ", "give a list like [2, 1, 1, 1]")]
-    [InlineData("firecloud.members = []", "firecloud.members = []", "list every member as host:port, in the same order")]
+    [InlineData("firecloud.votes = [2,1,1,1,1]", "firecloud.votes", "4 members but 5 vote counts")]
+    [InlineData("firecloud.votes = [1,1,1,1,1,1,1,1,1]", "firecloud.votes", "must have between 1 and 8")]
+    [InlineData("firecloud.votes = [x]", "firecloud.votes = ", "Use a list of integers, for example [2, 1, 1, 1]")]
+    [InlineData("firecloud.members = []", "firecloud.members = []", "List every member as host:port, in the same order")]
     [InlineData(
         "firecloud.members = [\"a:1\", \"b:2\", \"A:1\", \"d:4\"]",
         "firecloud.members = ",
         "Two members have the address a:1"
     )]
-    [InlineData("firecloud.members = [\"a:1\", \"b:2\", \"c\", \"d:4\"]", "firecloud.members = \"c\"", "write host:port")]
+    [InlineData("firecloud.members = [\"a:1\", \"b:2\", \"c\", \"d:4\"]", "firecloud.members = \"c\"", "Use the form host:port")]
     [InlineData(
         "firecloud.members = [\"a:1\", \"b:0\", \"c:3\", \"d:4\"]",
         "firecloud.members = \"b:0\"",
-        "no port from 1 to 65535"
+        "Specify a port from 1 to 65535"
     )]
-    [InlineData("firecloud.members = [\"a:1\", \":2\", \"c:3\", \"d:4\"]", "firecloud.members = \":2\"", "write host:port")]
-    [InlineData("firecloud.node = -1", "firecloud.node = -1", "say which member this node is, 0 to 3")]
-    [InlineData("firecloud.node = 4", "firecloud.node = 4", "there are 4 members; 0 to 3 are allowed")]
-    [InlineData("firecloud.node = 8", "firecloud.node = 8", "out of range; -1 to 7 are allowed")]
-    [InlineData("firecloud.node = one", "firecloud.node = one", "give a number from -1 to 7")]
-    [InlineData("firecloud.shards = 0", "firecloud.shards = 0", "1 to 65536 are allowed")]
-    [InlineData("firecloud.shards = 65537", "firecloud.shards = 65537", "1 to 65536 are allowed")]
-    [InlineData("firecloud.storage.kind = disc", "firecloud.storage.kind = disc", "use disk, or memory")]
+    [InlineData("firecloud.members = [\"a:1\", \":2\", \"c:3\", \"d:4\"]", "firecloud.members = \":2\"", "Use the form host:port")]
+    [InlineData("firecloud.node = -1", "firecloud.node = -1", "Specify this node's index in the member list, from 0 to 3")]
+    [InlineData("firecloud.node = 4", "firecloud.node = 4", "There are 4 members, so the allowed range is 0 to 3")]
+    [InlineData("firecloud.node = 8", "firecloud.node = 8", "out of range. The allowed range is -1 to 7")]
+    [InlineData("firecloud.node = one", "firecloud.node = one", "Expected a number from -1 to 7")]
+    [InlineData("firecloud.shards = 0", "firecloud.shards = 0", "allowed range is 1 to 65536")]
+    [InlineData("firecloud.shards = 65537", "firecloud.shards = 65537", "allowed range is 1 to 65536")]
+    [InlineData("firecloud.storage.kind = disc", "firecloud.storage.kind = disc", "must be disk or memory")]
     [InlineData("firecloud.storage.data-dir = null", "firecloud.storage.data-dir = null", "expected a string")]
     [InlineData(
         "akka.remote.firecloud-udp.secret = []",
-        "akka.remote.firecloud-udp.secret is not a setting",
-        "nearest one is akka.remote.firecloud-udp.secrets"
+        "akka.remote.firecloud-udp.secret is not a Firecloud setting",
+        "Did you mean akka.remote.firecloud-udp.secrets?"
     )]
-    [InlineData("firecloud.storage.data-dir = \"\"", "firecloud.storage.data-dir = ", "name a folder")]
+    [InlineData("firecloud.storage.data-dir = \"\"", "firecloud.storage.data-dir = ", "Specify a directory")]
     [InlineData("firecloud.storage.block-cache = 1 KiB", "firecloud.storage.block-cache = 1024 B", "1048576 B to")]
     [InlineData(
         "firecloud.storage.reserve = 1 MiB",
         "firecloud.storage.reserve = 1048576 B",
-        "at least 3 write buffers (100663296 B)"
+        "at least 3 times the write buffer size (100663296 B)"
     )]
     [InlineData("firecloud.storage.scrub-rate = 1 KiB", "firecloud.storage.scrub-rate = 1024 B", "0, or at least 1048576 B")]
     [InlineData("firecloud.storage.write-buffer = 1 KiB", "firecloud.storage.write-buffer = 1024 B", "1048576 B to")]
-    [InlineData("firecloud.limits.key = 0 B", "firecloud.limits.key = 0 B", "1 B to 65536 B are allowed")]
-    [InlineData("firecloud.limits.value = 9 MiB", "firecloud.limits.value = 9437184 B", "1 B to 8388608 B are allowed")]
-    [InlineData("firecloud.limits.value = big", "firecloud.limits.value = big", "give a number from 1 B to 8388608 B")]
-    [InlineData("firecloud.request-timeout = 9 ms", "firecloud.request-timeout = 9 ms", "10 ms to 600000 ms are allowed")]
-    [InlineData("firecloud.request-timeout = infinite", "firecloud.request-timeout = infinite", "give a number from 10 ms")]
-    [InlineData("firecloud.gateway.max-pending = 0", "firecloud.gateway.max-pending = 0", "1 to 1000000 are allowed")]
+    [InlineData("firecloud.limits.key = 0 B", "firecloud.limits.key = 0 B", "allowed range is 1 B to 65536 B")]
+    [InlineData("firecloud.limits.value = 9 MiB", "firecloud.limits.value = 9437184 B", "allowed range is 1 B to 8388608 B")]
+    [InlineData("firecloud.limits.value = big", "firecloud.limits.value = big", "Expected a number from 1 B to 8388608 B")]
+    [InlineData("firecloud.request-timeout = 9 ms", "firecloud.request-timeout = 9 ms", "allowed range is 10 ms to 600000 ms")]
+    [InlineData("firecloud.request-timeout = infinite", "firecloud.request-timeout = infinite", "Expected a number from 10 ms")]
+    [InlineData("firecloud.gateway.max-pending = 0", "firecloud.gateway.max-pending = 0", "allowed range is 1 to 1000000")]
     [InlineData(
         "firecloud.coordinator.max-inflight-calls = 99999999999",
         "firecloud.coordinator.max-inflight-calls = 99999999999",
-        "16 to 10000000 are allowed"
+        "allowed range is 16 to 10000000"
     )]
-    [InlineData("firecloud.frame-size = 2 MiB", "firecloud.frame-size = 2097152 B", "1024 B to 1048576 B are allowed")]
-    [InlineData("firecloud.kv739 = perhaps", "firecloud.kv739 = perhaps", "give on or off")]
+    [InlineData("firecloud.frame-size = 2 MiB", "firecloud.frame-size = 2097152 B", "allowed range is 1024 B to 1048576 B")]
+    [InlineData("firecloud.kv739 = perhaps", "firecloud.kv739 = perhaps", "Expected on or off")]
     public void Bad_settings_are_refused_with_key_value_limit_and_remedy(string setting, string what, string remedy)
     {
         var e = Assert.ThrowsAny<ConfigurationException>(() => Read(setting));
@@ -145,7 +145,7 @@ public class NodeSettingsTests
         );
     }
 
-    // Else every session would begin anew with each greeting.
+    // If the timeout were shorter than the heartbeat interval, every session would be reset between two heartbeats.
     [Theory]
     [InlineData("20 ms", 2000)]
     [InlineData("200 ms", 2000)]
@@ -191,8 +191,8 @@ public class NodeSettingsTests
 
     [Theory]
     [InlineData("", "The key is empty")]
-    [InlineData("0123456789x", "The key has 11 bytes; at most 10 are allowed (firecloud.limits.key)")]
-    [InlineData("\0firecloud\0", "at most 10")]
+    [InlineData("0123456789x", "The key has 11 bytes, but the limit is 10 (firecloud.limits.key)")]
+    [InlineData("\0firecloud\0", "the limit is 10")]
     [InlineData("ok", null)]
     public void Sizes_are_refused_with_the_limits_name(string key, string? wrong)
     {
@@ -204,11 +204,11 @@ public class NodeSettingsTests
             Assert.Contains(wrong, said, StringComparison.Ordinal);
         Assert.Null(limits.Violation(1, 20));
         Assert.Contains(
-            "21 bytes; at most 20 are allowed (firecloud.limits.value)",
+            "21 bytes, but the limit is 20 (firecloud.limits.value)",
             limits.Violation(1, 21),
             StringComparison.Ordinal
         );
-        Assert.Contains("Firecloud's own", limits.Violation(ReservedKeys.Create("x"), 0), StringComparison.Ordinal);
+        Assert.Contains("reserved for internal use", limits.Violation(ReservedKeys.Create("x"), 0), StringComparison.Ordinal);
     }
 
     private static NodeSettings Read(string setting) => NodeSettings.From(Parse(setting));

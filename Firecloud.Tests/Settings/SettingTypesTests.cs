@@ -9,7 +9,7 @@ using Xunit;
 
 namespace Firecloud.Tests.Settings;
 
-/// <summary>Assigns values of the wrong type to every setting in the reference configurations.</summary>
+/// <summary>Verifies that every setting in the reference configurations rejects values of the wrong type.</summary>
 public sealed partial class SettingTypesTests : IDisposable
 {
     private const string Udp = UdpSettings.Section;
@@ -72,7 +72,7 @@ public sealed partial class SettingTypesTests : IDisposable
     [Theory]
     [InlineData("akka.remote.untrusted-mode = [on]", "akka.remote.untrusted-mode = [on]")]
     [InlineData("akka.remote.trusted-selection-paths = all", "akka.remote.trusted-selection-paths = all")]
-    [InlineData("firecloud.resp.users += \"a b read\"", "is not a setting")]
+    [InlineData("firecloud.resp.users += \"a b read\"", "is not a Firecloud setting")]
     [InlineData("firecloud.resp { users = }", "firecloud.resp.users = ")]
     [InlineData("mine = text\nfirecloud.resp.users = ${mine}", "expected a list")]
     [InlineData("base { users = [] }\nfirecloud.resp = ${base} { audit = writes }", "${base} cannot be merged")]
@@ -114,7 +114,7 @@ public sealed partial class SettingTypesTests : IDisposable
         var hash = PasswordHash.Create("password"u8.ToArray(), 1000);
         var text = $"firecloud.resp.users = [\"app {hash} write app:\" \"b {hash} read\"]";
         var error = Assert.Throws<ConfigurationException>(() => Start(ReadFile(text)));
-        Assert.Contains("separate users with commas", error.Message, StringComparison.Ordinal);
+        Assert.Contains("Separate users with commas", error.Message, StringComparison.Ordinal);
     }
 
     [Theory]
@@ -252,6 +252,6 @@ public sealed partial class SettingTypesTests : IDisposable
     [GeneratedRegex(@"^-?\d+( \w+)?$")]
     private static partial Regex Quantity();
 
-    [GeneratedRegex("expected (a|on or off)|give (a|on or off)|must be|write auto")]
+    [GeneratedRegex("[Ee]xpected (a|on or off)|Use a list of integers|must be")]
     private static partial Regex Expectation();
 }

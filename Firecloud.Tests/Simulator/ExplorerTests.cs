@@ -1,4 +1,5 @@
-// ExplorerTests.cs - small scopes are exhausted without a violation, and every trap that fits one is found in it.
+// Tests that the model checker finds no violation in small scopes (bounded configurations), and that it detects every mutant that
+// the model can express.
 using Firecloud.Simulator.Explorer;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -7,7 +8,8 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class ExplorerTests
 {
-    // Ten times what any of these needs: a change of the rules that makes a scope explode fails, rather than filling the machine.
+    // The limits are ten times what any scope needs, so that a state-space explosion fails the test before it exhausts the
+    // machine's memory.
     private static readonly ExplorationLimits Limits = new()
     {
         States = 6_000_000,
@@ -15,36 +17,36 @@ public sealed class ExplorerTests
         Threads = 1,
     };
 
-    // Traps of Simulation/Traps.cs that no scope can hold, and why.
+    // The simulator's mutants that the model cannot express, each with the reason.
     private static readonly Dictionary<string, string> NotModelled = new()
     {
-        ["repeated"] = "answers are sets of members: none can be there twice",
-        ["oldconfirm"] = "every get has a Confirm of its own",
-        ["withheldvalue"] = "values are small",
-        ["evictlookup"] = "a blind write waits for the Lookup of its key",
-        ["repeatedrequests"] = "a request is run once by a coordinator: the transport's promise",
-        ["forgottenorder"] = "every gateway is remembered",
-        ["belowfloor"] = "a floor's ballot is never above what its coordinator knows",
-        ["toldexpired"] = "nothing expires",
-        ["readerexpires"] = "nothing expires",
-        ["lateread"] = "nothing expires",
-        ["earlyexpiry"] = "nothing expires",
-        ["leasebyclock"] = "nothing expires",
-        ["lateexpiry"] = "nothing expires",
-        ["foundexpired"] = "nothing expires",
-        ["expiredno"] = "nothing expires",
-        ["believedreport"] = "nothing expires",
-        ["nosettle"] = "nobody watches",
-        ["toldinflight"] = "nobody watches",
-        ["listfirst"] = "nobody watches",
-        ["oldlineage"] = "nobody watches",
-        ["earlytoken"] = "nobody watches",
+        ["repeated"] = "the model stores responses as sets of members, so duplicates cannot occur",
+        ["oldconfirm"] = "the model sends a separate Confirm for every get",
+        ["withheldvalue"] = "the model has no large values",
+        ["evictlookup"] = "a blind write in the model waits for the Prepare of its key",
+        ["repeatedrequests"] = "the model assumes that the transport delivers a request at most once",
+        ["forgottenorder"] = "the model never evicts a gateway",
+        ["belowfloor"] = "the ballot of a floor in the model never exceeds the highest ballot that its coordinator knows",
+        ["toldexpired"] = "the model has no expiry",
+        ["readerexpires"] = "the model has no expiry",
+        ["lateread"] = "the model has no expiry",
+        ["earlyexpiry"] = "the model has no expiry",
+        ["leasebyclock"] = "the model has no expiry",
+        ["lateexpiry"] = "the model has no expiry",
+        ["foundexpired"] = "the model has no expiry",
+        ["expiredno"] = "the model has no expiry",
+        ["believedreport"] = "the model has no expiry",
+        ["nosettle"] = "the model has no watchers",
+        ["toldinflight"] = "the model has no watchers",
+        ["listfirst"] = "the model has no watchers",
+        ["oldlineage"] = "the model has no watchers",
+        ["earlytoken"] = "the model has no watchers",
         ["coveredhole"] = "the model has no watchers",
         ["latefirstwrite"] = "the model has no watchers",
         ["adoptedlease"] = "the model has no expiry",
-        ["unsynced"] = "every step is synced at once",
-        ["unsyncedread"] = "every step is synced at once",
-        ["unsyncedpromise"] = "every step is synced at once",
+        ["unsynced"] = "the model syncs every step immediately",
+        ["unsyncedread"] = "the model syncs every step immediately",
+        ["unsyncedpromise"] = "the model syncs every step immediately",
     };
 
     public static TheoryData<string> Scopes => [.. NamedScope.Small.Select(s => s.Name)];
@@ -105,7 +107,7 @@ public sealed class ExplorerTests
     {
         var (result, trace) = Explore(NamedScope.ByTrap["quorum2"], ModelRules.Without("quorum2"), Limits);
         Assert.Contains(result.Violation!, trace, StringComparison.Ordinal);
-        Assert.Contains("goes to coordinator", trace, StringComparison.Ordinal);
+        Assert.Contains("is sent to coordinator", trace, StringComparison.Ordinal);
     }
 
     [Theory]

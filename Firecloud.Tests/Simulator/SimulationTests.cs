@@ -1,4 +1,4 @@
-// SimulationTests.cs - fixed seeds for every build; scripts/sim.sh draws new ones.
+// Runs the simulator with fixed seeds in every build. scripts/sim.sh runs it with new random seeds.
 using Firecloud.Simulator.Simulation;
 using Xunit;
 
@@ -21,7 +21,7 @@ public sealed class SimulationTests
         }
     }
 
-    // Each answer took longer than an attempt, so that it always came to an attempt that was over.
+    // Regression test. With these seeds every response took longer than the attempt timeout, so the run never finished.
     [Theory, InlineData(500267536ul), InlineData(500574581ul)]
     public void Runs_that_once_did_not_end_do(ulong seed)
     {
@@ -39,7 +39,7 @@ public sealed class SimulationTests
             first.Run();
             again.Run();
             Assert.Equal((first.TraceHash, first.Events, first.NowMs), (again.TraceHash, again.Events, again.NowMs));
-            Assert.True(traces.Add(first.TraceHash), $"Seed {seed} gave the run of another seed.");
+            Assert.True(traces.Add(first.TraceHash), $"Seed {seed} produced the same run as an earlier seed.");
         }
     }
 
@@ -62,10 +62,10 @@ public sealed class SimulationTests
                 n.HasMemory && world.Keys.Any(k => n.Store.Get(k.Shard(world.Options.Shards), k).Heard)
             );
         }
-        // A simulator that lost its faults or its callers would pass every other test.
+        // A simulator that stopped injecting faults or issuing operations would still pass every other test.
         Assert.True(
             done > 2000 && unknown > 20 && lateDone > 400 && recovered > 20 && heard > 5 && expired > 20,
-            $"done {done}, unknown {unknown}, asked after the healing {lateDone}, recovered {recovered}, heard {heard}, expired {expired}"
+            $"Coverage is too low: done {done}, unknown {unknown}, issued after faults ended {lateDone}, recovered {recovered}, unaccepted {heard}, expired {expired}"
         );
     }
 
@@ -83,6 +83,6 @@ public sealed class SimulationTests
         var report = result.Report();
         Assert.Contains($"scripts/sim.sh --seed {result.World.Seed}", report, StringComparison.Ordinal);
         Assert.Contains("shards=", report, StringComparison.Ordinal);
-        Assert.Contains("No order explains these", report, StringComparison.Ordinal);
+        Assert.Contains("No linearization exists for these", report, StringComparison.Ordinal);
     }
 }

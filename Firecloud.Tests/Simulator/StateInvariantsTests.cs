@@ -1,4 +1,5 @@
-// StateInvariantsTests.cs - a planted bug for each invariant of state: without it the bug would be seen much later, or by nobody.
+// Tests that each of the simulator's state invariants detects a violation. Without these invariants, a bug would become visible
+// to clients much later or never.
 using Firecloud.Protocol;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -38,7 +39,7 @@ public sealed class StateInvariantsTests
             if (!Trap.Named(trap).RunFocused(seed).World.Invariants!.Holds(which))
                 return;
         }
-        Assert.Fail($"{trap} did not break {invariant} within {MostSchedules} schedules.");
+        Assert.Fail($"The mutant {trap} did not violate {invariant} within {MostSchedules} schedules.");
     }
 
     [Fact]
@@ -101,7 +102,7 @@ public sealed class StateInvariantsTests
         Answer(1, ReplicaVerdict.Ok, StoredRecord.None, 0, 1);
         Ask(2, ReplicaAsk.Lookup, Second);
         Answer(2, ReplicaVerdict.Held, StoredRecord.None, 0);
-        Assert.Null(_states.Broken); // two votes are no quorum
+        Assert.Null(_states.Broken); // Member 0 has only two votes, which is not a quorum.
         Answer(2, ReplicaVerdict.Held, StoredRecord.None, 2);
         Assert.Equal(StateInvariant.LookupsMissNothing, _states.Broken);
     }

@@ -1,5 +1,5 @@
-// TrapTests.cs - the simulator finds every planted bug: rare ones by directed schedules, the others by random ones.
-// docs/testing.md has the table.
+// Tests that the simulator detects every mutant, which is a protocol variant with one rule disabled. Mutants that fail rarely
+// have scripted schedules, and the others are detected by random schedules. docs/testing.md lists all mutants.
 using Firecloud.Protocol;
 using Firecloud.Simulator.Simulation;
 using Xunit;
@@ -9,7 +9,7 @@ namespace Firecloud.Tests.Simulator;
 
 public sealed class TrapTests(ITestOutputHelper output)
 {
-    // Several times what was needed when this was written: a change elsewhere moves the number.
+    // The limit is several times the number of schedules that detection needs, because unrelated changes shift that number.
     private const ulong MostSchedules = 6000;
 
     // The search for a rarely detected mutant starts at a seed that has detected it before. If a protocol change invalidates
@@ -50,10 +50,11 @@ public sealed class TrapTests(ITestOutputHelper output)
             output.WriteLine($"Seed {seed} detects {name}.");
             return;
         }
-        Assert.Fail($"The trap {name} was not noticed within {MostSchedules} schedules.");
+        Assert.Fail($"The mutant {name} was not detected within {MostSchedules} schedules.");
     }
 
-    // What finds the trap is not found with the rule: random schedules seldom forget as many gateways.
+    // Ordinary random schedules rarely evict gateways, so this test runs the mutant's eviction-heavy schedules against the
+    // unmodified protocol.
     [Fact]
     public void The_schedules_of_forgottenorder_are_linearizable_under_the_protocol()
     {
@@ -65,7 +66,8 @@ public sealed class TrapTests(ITestOutputHelper output)
         }
     }
 
-    // Each of the two is a belt: it mends these schedules without what the protocol rests on, but not every one.
+    // Each of the two redundant ballot checks alone keeps these schedules linearizable, although neither is sufficient for every
+    // schedule.
     [Theory]
     [InlineData("heardabove")]
     [InlineData("heardabove, an increment")]
@@ -75,7 +77,8 @@ public sealed class TrapTests(ITestOutputHelper output)
         foreach (var belt in (Rules[])[new PlantedRules.OnlyOwnersYield(), new PlantedRules.OnlyReplicasRefuse()])
         {
             var result = Scripts.Play(script, belt);
-            Assert.False(result.CallersSeeTrap, result.Report()); // the state is wrong all the same, and noticed
+            // The replica state still violates an invariant, but clients cannot observe the violation.
+            Assert.False(result.CallersSeeTrap, result.Report());
         }
     }
 

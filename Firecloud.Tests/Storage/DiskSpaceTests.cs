@@ -1,4 +1,5 @@
-// DiskSpaceTests.cs - the reserve: when it goes, when it comes back, and that its bytes are really taken.
+// Tests the reserve file, which preallocates disk space: when the file is released, when it is recreated, and that it has the
+// configured size.
 using Firecloud.Actors.Storage;
 using Xunit;
 
@@ -9,7 +10,8 @@ public sealed class DiskSpaceTests : IDisposable
     private const long Buffer = 1 << 20;
     private const long Reserve = 4 << 20;
     private readonly string _folder = Directory.CreateTempSubdirectory("firecloud-space-").FullName;
-    private long _others = 100 << 20; // free bytes when there is no reserve
+    // The number of free bytes on the simulated disk when the reserve file does not exist.
+    private long _others = 100 << 20;
 
     public void Dispose() => Directory.Delete(_folder, recursive: true);
 
@@ -32,7 +34,7 @@ public sealed class DiskSpaceTests : IDisposable
         _others = Reserve + 3 * Buffer;
         space.Look(0);
         Assert.False(space.IsFull);
-        space.Look(1); // a batch of one byte would leave less
+        space.Look(1); // A batch of one byte would leave less than three write buffers of free space.
         Assert.Equal((true, false, false, Reserve + 3 * Buffer), (space.IsFull, space.IsExhausted, HasReserve, space.FreeBytes));
     }
 

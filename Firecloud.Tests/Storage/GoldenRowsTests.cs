@@ -1,7 +1,7 @@
-// GoldenRowsTests.cs - the bytes on disk of a row of every table, and of a record with all its parts (docs/storage-format.md).
+// Pins the on-disk bytes of a row from every table, including a record with all optional fields (see docs/storage-format.md).
 //
-// A test that fails means that the format has changed, and that folders of earlier programs are not understood any more: give it
-// back, or write the new form under a new format number and read both.
+// A failure means that the storage format has changed and that data directories written by earlier versions can no longer be
+// read. Either revert the change, or assign a new format number and support reading both formats.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -32,7 +32,7 @@ public sealed class GoldenRowsTests : IDisposable
         Previous = [0xCC],
     };
 
-    // Table, rest of the key, sum, rest of the value.
+    // Each entry contains the table, the rest of the key, the checksum and the rest of the value.
     private static readonly string[] Golden =
     [
         "D 00000003 C0E590621F57AB35 01AC0202010203040506070805",
@@ -78,7 +78,8 @@ public sealed class GoldenRowsTests : IDisposable
             StoreFixture.Put(store, new Key("plain"), StoreFixture.Value(1, "v"));
             StoreFixture.Put(store, new Key("tombstone"), new Record { Version = Version, Modified = Version });
             await store.SyncAsync();
-            StoreFixture.Put(store, new Key("later"), StoreFixture.Value(2, "v")); // few leaves change: they go into one row
+            // This batch changes only a few Merkle tree leaves, so the store writes them to a single row.
+            StoreFixture.Put(store, new Key("later"), StoreFixture.Value(2, "v"));
             await store.SyncAsync();
         }
         var rows = new List<string>();

@@ -1,5 +1,5 @@
-// MemoryStoreTests.cs - records as blocks of bytes: whatever is written, written over and removed, what is left is what a
-// dictionary has, and room that nobody uses is given back.
+// Tests the in-memory store, which packs records into blocks of bytes. After any sequence of writes, overwrites and removals, the
+// store must match a reference dictionary and must have released unused memory.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -34,7 +34,7 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
         }
     }
 
-    // Each value is longer than the one before, so that none takes the place of another.
+    // Each value is longer than the previous value, so that no record can be overwritten in place.
     [Fact]
     public void Room_of_what_was_written_over_is_used_again()
     {
@@ -68,7 +68,8 @@ public sealed class MemoryStoreTests(ITestOutputHelper output)
         return random.Next(4) switch
         {
             0 => any,
-            1 => Written(new byte[random.Next(2 * RecordHeap.MostPacked)]), // one object, or one block
+            // Depending on its size, the record is stored as a separate object or packed into a block.
+            1 => Written(new byte[random.Next(2 * RecordHeap.MostPacked)]),
             _ => Written(new byte[random.Next(200)]) with { Heard = any.Heard },
         };
     }

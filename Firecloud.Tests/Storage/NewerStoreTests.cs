@@ -1,5 +1,5 @@
-// NewerStoreTests.cs - what a newer program left is never taken for damage; and a store that begins where another was lost says
-// so.
+// Verifies that data written by a newer version of Firecloud is never mistaken for corruption, and that a new store records when
+// it replaces a lost store.
 using Firecloud.Actors.Storage;
 using RocksDbSharp;
 using Xunit;
@@ -15,8 +15,8 @@ public sealed class NewerStoreTests : IDisposable
     [
         Theory,
         InlineData('P', "Promised"),
-        InlineData('D', "Dropped"),
-        InlineData('L', "Lives"),
+        InlineData('D', nameof(RocksTable.Dropped)),
+        InlineData('L', nameof(RocksTable.Lives)),
         InlineData('J', "Leaves"),
         InlineData('F', "Leaf"),
         InlineData('H', "Header"),
@@ -25,12 +25,12 @@ public sealed class NewerStoreTests : IDisposable
     public async Task A_value_that_is_whole_and_not_understood_is_refused_and_the_folder_kept(char table, string word)
     {
         if (table == 'F')
-            _bench.LeavesPerRow = 0; // each leaf in a row of its own
+            _bench.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.
         await FillAsync();
         _bench.Change(db => Lengthen(db, table));
         var refusal = Assert.Throws<StoreRefusedException>(() => RocksRecordStore.OpenOrBeginAnew(_bench.Options).Dispose());
         Assert.Contains(word, refusal.Message, StringComparison.Ordinal);
-        Assert.Contains("newer program", refusal.Message, StringComparison.Ordinal);
+        Assert.Contains("newer version of Firecloud", refusal.Message, StringComparison.Ordinal);
         Assert.Empty(StoreFolder.SetAsideFrom(_bench.Folder));
     }
 
@@ -59,9 +59,10 @@ public sealed class NewerStoreTests : IDisposable
     {
         await FillAsync();
         Assert.False(ReplacesLost());
-        StoreFolder.MarkDamaged(_bench.Folder, "the test says so");
+        StoreFolder.MarkDamaged(_bench.Folder, "simulated corruption");
         Assert.True(ReplacesLost());
-        // Also when the folder that was set aside is deleted, and when a recovery into the new one is cut short.
+        // The flag must survive both the deletion of the directory that was moved aside and an interrupted recovery into the new
+        // store.
         foreach (var aside in StoreFolder.SetAsideFrom(_bench.Folder))
             Directory.Delete(aside, recursive: true);
         Assert.True(ReplacesLost());

@@ -29,7 +29,8 @@ public sealed class RecordCacheTests
             newest[key] = random.Next(8) switch
             {
                 0 => StoredRecord.None,
-                1 => new StoredRecord(Record.OfBlindPut(version, Make.Id(i), new byte[random.Next(2000)]), false), // or too large
+                // Some of these records are too large to be cached.
+                1 => new StoredRecord(Record.OfBlindPut(version, Make.Id(i), new byte[random.Next(2000)]), false),
                 _ => StoreFixture.Any(random, version),
             };
             cache.Set(key, newest[key]);

@@ -1,4 +1,5 @@
-// RocksDamageTests.cs - bytes that changed on disk are found: no wrong record is served, and none is taken for missing.
+// Verifies that the store detects corrupt bytes on disk. The store must never return a corrupt record or report a corrupt record
+// as missing.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -48,8 +49,8 @@ public sealed class RocksDamageTests : IDisposable
     [
         Theory,
         InlineData('P', "Promised"),
-        InlineData('D', "Dropped"),
-        InlineData('L', "Lives"),
+        InlineData('D', nameof(RocksTable.Dropped)),
+        InlineData('L', nameof(RocksTable.Lives)),
         InlineData('J', "Leaves"),
         InlineData('F', "Leaf"),
         InlineData('H', "Header"),
@@ -58,7 +59,7 @@ public sealed class RocksDamageTests : IDisposable
     public async Task What_opening_needs_is_checked_when_it_opens(char table, string word)
     {
         if (table == 'F')
-            _bench.LeavesPerRow = 0; // each leaf in a row of its own
+            _bench.LeavesPerRow = 0; // Store each Merkle tree leaf in its own row.
         await FillAsync(3);
         Flip(table);
         var refusal = Assert.Throws<DamagedStoreException>(() => _bench.Open());
@@ -108,7 +109,7 @@ public sealed class RocksDamageTests : IDisposable
             var bytes = File.ReadAllBytes(file);
             Assert.True(
                 bytes.Length > 65_536,
-                $"{bytes.Length} bytes: the damage may be in the last block of 32 KiB, where a wrong length looks like the end"
+                $"The log has only {bytes.Length} bytes. The flipped byte could fall into the last 32 KiB block, where a corrupt length is indistinguishable from the end of the log."
             );
             var at = random.Next(bytes.Length / 2);
             bytes[at] ^= 0x10;
@@ -176,7 +177,8 @@ public sealed class RocksDamageTests : IDisposable
             db.Put(key, value);
         });
 
-    // False when damage was found. Every record that is served is right, and the others are named.
+    // Reads all records and returns false if the store detects corruption. Also asserts that every returned record is correct and
+    // that each error for a record names the key.
     private bool ReadsAll()
     {
         try

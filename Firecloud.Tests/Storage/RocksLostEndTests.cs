@@ -1,4 +1,5 @@
-// RocksLostEndTests.cs - a log that lost what was synced is damage, though RocksDB would open it as if nothing had been there.
+// Verifies that the store reports corruption when the write-ahead log has lost synced batches. RocksDB alone would open such a
+// log without an error.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -9,7 +10,7 @@ public sealed class RocksLostEndTests : IDisposable
 {
     private const int Batches = 20;
     private readonly StoreFixture _bench = new();
-    private readonly List<long> _ends = []; // of the log, after each batch
+    private readonly List<long> _ends = []; // The length of the write-ahead log after each batch, in bytes.
 
     public void Dispose() => _bench.Dispose();
 
@@ -51,7 +52,7 @@ public sealed class RocksLostEndTests : IDisposable
         Assert.Throws<DamagedStoreException>(() => _bench.Open());
     }
 
-    // Such a log does not end with its file but with batches of old.
+    // A recycled log file does not end after its last batch, because stale batches from its previous use follow.
     [Fact]
     public async Task A_log_written_over_an_old_one_that_lost_synced_batches_is_damage()
     {
@@ -67,7 +68,7 @@ public sealed class RocksLostEndTests : IDisposable
             _bench.Crash();
             File.WriteAllBytes(Log(), state);
             Assert.Contains(
-                "lost the end",
+                "is truncated",
                 Assert.Throws<DamagedStoreException>(() => _bench.Open()).Message,
                 StringComparison.Ordinal
             );
@@ -98,7 +99,8 @@ public sealed class RocksLostEndTests : IDisposable
         }
     }
 
-    // RocksDB alone takes many of these for a batch cut short and drops it with everything behind.
+    // RocksDB alone treats many of these corruptions as a torn write and silently discards the affected batch and all later
+    // batches.
     [Fact]
     public Task Any_flipped_byte_of_the_logs_end_is_damage_or_changes_nothing() => FlipLogBytesAsync(positions: 80);
 
@@ -129,7 +131,7 @@ public sealed class RocksLostEndTests : IDisposable
                 found++;
             }
         }
-        Assert.True(found > positions * 7 / 8, $"{found} found of {positions}");
+        Assert.True(found > positions * 7 / 8, $"Only {found} of {positions} flipped bytes were detected.");
     }
 
     [Fact]
@@ -147,7 +149,7 @@ public sealed class RocksLostEndTests : IDisposable
             }
             _bench.Crash();
             Flip(slot);
-            Cut(_ends[^3]); // still found: the other slot is one batch behind at most
+            Cut(_ends[^3]); // The truncation is still detected, because the other slot is at most one batch behind.
             Assert.Throws<DamagedStoreException>(() => _bench.Open());
             _bench.Back();
         }
@@ -161,7 +163,7 @@ public sealed class RocksLostEndTests : IDisposable
         Flip(3);
         Flip(4096 + 12);
         Assert.Contains(
-            "both places",
+            "Both slots",
             Assert.Throws<DamagedStoreException>(() => _bench.Open()).Message,
             StringComparison.Ordinal
         );
@@ -183,7 +185,7 @@ public sealed class RocksLostEndTests : IDisposable
         _bench.Crash();
         File.Delete(Mark);
         Assert.Contains(
-            "lost its file synced",
+            "The file synced is missing",
             Assert.Throws<DamagedStoreException>(() => _bench.Open()).Message,
             StringComparison.Ordinal
         );
@@ -220,7 +222,7 @@ public sealed class RocksLostEndTests : IDisposable
     {
         var store = _bench.Open();
         await WriteAsync(store, 0);
-        store.BeforeWrite = () => throw new IOException("the disk is gone");
+        store.BeforeWrite = () => throw new IOException("simulated disk failure");
         store.SetPromised(1, Make.Ballot(1));
         await Assert.ThrowsAsync<StoreFailedException>(async () => await store.SyncAsync());
         using var mark = SyncedMark.Open(_bench.Folder);
@@ -236,7 +238,8 @@ public sealed class RocksLostEndTests : IDisposable
         await store.SyncAsync();
     }
 
-    // Until RocksDB takes a log of old for its next one, which it can when the table of what was in that one is written.
+    // Writes and flushes until RocksDB recycles an old log file. RocksDB can recycle a log file after its contents have been
+    // flushed to an SST file.
     private async Task<(RocksRecordStore Store, int Written)> WriteOverOldLogAsync()
     {
         var (store, written) = (_bench.Open(), 0);
@@ -245,7 +248,7 @@ public sealed class RocksLostEndTests : IDisposable
         {
             await WriteAsync(store, written++, bytes: 10_000);
             before = Log();
-            store.Flush(); // does nothing while the table before is being written
+            store.Flush(); // Flush has no effect while the previous memtable is still being flushed.
         } while (Log() == before || new FileInfo(Log()).Length == 0);
         return (store, written);
     }

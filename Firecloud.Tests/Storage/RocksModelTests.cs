@@ -1,5 +1,5 @@
-// RocksModelTests.cs - any sequence of writes, syncs, restarts and crashes leaves what the model has: SimStore, a journal in
-// memory.
+// Verifies that the RocksDB store matches a reference model after any sequence of writes, syncs, restarts and crashes. The model
+// is SimStore, an in-memory journal.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Firecloud.Simulator.Simulation;
@@ -102,7 +102,8 @@ public sealed class RocksModelTests
             var before = _version;
             write(_model);
             var after = _version;
-            _version = before; // the second run of the same write draws the same number
+            // Restore the counter, so that the write uses the same version for the store as it did for the model.
+            _version = before;
             write(_store!);
             _version = after;
         }
@@ -123,7 +124,8 @@ public sealed class RocksModelTests
             Both(s => s.Remove(shard, key));
         }
 
-        // Held up at the disk until the sync is finished: what is read and written meanwhile must not notice.
+        // Starts a sync that stays blocked until the test releases it. The pending sync must not affect reads and writes in the
+        // meantime.
         private void Begin()
         {
             if (_sync is not null)

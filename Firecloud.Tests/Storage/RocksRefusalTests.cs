@@ -1,4 +1,5 @@
-// RocksRefusalTests.cs - a folder that is not this member's store is refused with a sentence, and not changed.
+// Verifies that the store refuses to open a data directory that does not belong to this member. The store must return a
+// descriptive error and leave the directory unmodified.
 using System.Security.Cryptography;
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
@@ -48,7 +49,8 @@ public sealed class RocksRefusalTests : IDisposable
         store.SetPromised(0, Make.Ballot(1));
         await store.SyncAsync();
         store.Dispose();
-        Directory.CreateDirectory(_bench.Folder + ".unfinished"); // an earlier start was cut short here
+        // Simulate an earlier startup that was interrupted while it discarded the incomplete store.
+        Directory.CreateDirectory(_bench.Folder + ".unfinished");
         store = _bench.Open();
         Assert.Equal((0L, Ballot.None, false), (store.Count, store.GetPromised(0), store.Identity.IsRecovering));
         Assert.NotEqual(drawn.Id, store.Identity.Id);
@@ -67,7 +69,8 @@ public sealed class RocksRefusalTests : IDisposable
         header.Varint(format);
         header.Text("The rest of the header has an unknown layout.");
         _bench.Change(db => db.Put(key, RocksLayout.Seal(key, header)));
-        // Another format may also lay out this file differently. That must not be mistaken for corruption.
+        // Another storage format may use a different layout for the sync marker file. The store must not mistake that layout for
+        // corruption.
         File.WriteAllText(Path.Combine(_bench.Folder, SyncedMark.Name), "unknown layout");
         var before = DescribeFiles();
 
@@ -89,7 +92,7 @@ public sealed class RocksRefusalTests : IDisposable
     {
         var store = _bench.Open();
         Refused(_bench.Options, "in use");
-        store.SetPromised(0, Make.Ballot(1)); // who has it goes on
+        store.SetPromised(0, Make.Ballot(1)); // The store that is already open must remain usable.
         Assert.True(store.IsDirty);
     }
 
@@ -123,7 +126,7 @@ public sealed class RocksRefusalTests : IDisposable
         Directory.CreateDirectory(_bench.Folder);
         using (var db = RocksDb.Open(new DbOptions().SetCreateIfMissing(), _bench.Folder))
             db.Put("a"u8, "b"u8);
-        Refused(_bench.Options, "not a store of Firecloud");
+        Refused(_bench.Options, "not a Firecloud store");
         File.Delete(Path.Combine(_bench.Folder, "CURRENT"));
         Refused(_bench.Options, "no store");
     }

@@ -1,4 +1,4 @@
-// RocksScrubTests.cs - damage is found though nobody asks for the key, at the pace that was set.
+// Verifies that the background scrub detects corruption in data that no client reads, and that the scrub respects its rate limit.
 using System.Diagnostics;
 using Firecloud.Actors.Storage;
 using Xunit;
@@ -20,11 +20,11 @@ public sealed class RocksScrubTests : IDisposable
         var store = _bench.Open(_bench.Options with { ScrubBytesPerSecond = 1L << 30 });
         var scrub = store.StartScrub(e => Assert.Fail(e.ToString()), TimeSpan.Zero)!;
         await UntilAsync(() => scrub.Rounds >= 3);
-        Assert.True(scrub.BytesRead > 3L * Keys * 500, $"{scrub.BytesRead} bytes in {scrub.Rounds} rounds");
-        store.Dispose(); // in the middle of a round
+        Assert.True(scrub.BytesRead > 3L * Keys * 500, $"The scrub read only {scrub.BytesRead} bytes in {scrub.Rounds} passes.");
+        store.Dispose(); // Dispose the store in the middle of a scrub pass.
     }
 
-    // Opening reads the other tables.
+    // Only records and tombstones are tested here, because the store verifies the other tables when it opens.
     [Theory, InlineData('R'), InlineData('T')]
     public async Task A_value_that_is_not_what_was_written_is_found(char table)
     {
@@ -32,7 +32,7 @@ public sealed class RocksScrubTests : IDisposable
         _bench.Change(db =>
         {
             using var iterator = db.NewIterator();
-            iterator.SeekForPrev([(byte)(table + 1)]); // the last one
+            iterator.SeekForPrev([(byte)(table + 1)]); // Seek to the last row of the table.
             var (key, value) = (iterator.Key(), iterator.Value());
             Assert.Equal((byte)table, key[0]);
             value[^1] ^= 1;
@@ -61,9 +61,10 @@ public sealed class RocksScrubTests : IDisposable
         var watch = Stopwatch.StartNew();
         var scrub = store.StartScrub(e => Assert.Fail(e.ToString()), roundPause: null)!;
         await UntilAsync(() => scrub.Rounds == 1);
-        var slowest = (scrub.BytesRead - (512 << 10)) / (double)(1 << 20); // the last step is not waited for
-        Assert.True(watch.Elapsed.TotalSeconds > slowest, $"{scrub.BytesRead} bytes in {watch.Elapsed}");
-        Assert.True(slowest > 0.5, $"{scrub.BytesRead} bytes say nothing of the pace");
+        // Subtract the last chunk, because the scrub does not pause after reading it.
+        var slowest = (scrub.BytesRead - (512 << 10)) / (double)(1 << 20);
+        Assert.True(watch.Elapsed.TotalSeconds > slowest, $"The scrub exceeded its rate limit by reading {scrub.BytesRead} bytes in {watch.Elapsed}.");
+        Assert.True(slowest > 0.5, $"The scrub read only {scrub.BytesRead} bytes, which is too little to verify the rate limit.");
     }
 
     [Fact]
@@ -73,7 +74,7 @@ public sealed class RocksScrubTests : IDisposable
     private static async Task UntilAsync(Func<bool> done)
     {
         for (var watch = Stopwatch.StartNew(); !done(); await Task.Delay(10))
-            Assert.True(watch.Elapsed < Patience, "too late");
+            Assert.True(watch.Elapsed < Patience, "The condition was not met before the timeout.");
     }
 
     private static async Task FoundAsync(RocksRecordStore store, string word)

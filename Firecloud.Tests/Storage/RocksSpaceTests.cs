@@ -1,4 +1,5 @@
-// RocksSpaceTests.cs - what was deleted gives its room back by itself, and does not slow down what comes after.
+// Verifies that the store automatically reclaims the disk space of deleted records, and that deleted records do not slow down
+// later operations.
 using System.Diagnostics;
 using Firecloud.Actors.Storage;
 using Xunit;
@@ -24,7 +25,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
             return StoreFixture.Value((ulong)i + 1, Convert.ToBase64String(bytes));
         });
         var before = Size();
-        Assert.True(before > 20 << 20, $"{before} bytes");
+        Assert.True(before > 20 << 20, $"The store has only {before} bytes, but the test requires more than 20 MiB.");
         await WriteAsync(store, 3000, i => StoreFixture.Value((ulong)i + 10_000, null));
         foreach (var (shard, key, _) in store.Tombstones(10_000))
             store.Remove(shard, key);
@@ -32,7 +33,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         Assert.Equal(0, store.Count);
         for (var watch = Stopwatch.StartNew(); Size() > before / 4; await Task.Delay(50))
         {
-            Assert.True(watch.Elapsed < TimeSpan.FromMinutes(1), $"{Size()} of {before} bytes after {watch.Elapsed}");
+            Assert.True(watch.Elapsed < TimeSpan.FromMinutes(1), $"The store still uses {Size()} of the original {before} bytes after {watch.Elapsed}.");
             store.Poll();
         }
     }
@@ -42,13 +43,14 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
     {
         var store = _bench.Open(_bench.Options with { FlushLeftoversAfter = TimeSpan.Zero });
         await WriteAsync(store, 100, i => StoreFixture.Value((ulong)i + 1, new string('v', 2_000)));
-        await WriteAsync(store, 100, i => StoreFixture.Value((ulong)i + 1_000, null)); // 200 KB: more than an eighth of a buffer
+        // Delete 200 KB, which is more than one eighth of a write buffer.
+        await WriteAsync(store, 100, i => StoreFixture.Value((ulong)i + 1_000, null));
         Assert.NotEqual("0", store.Property("rocksdb.num-entries-active-mem-table"));
         store.Poll();
         Assert.Equal("0", store.Property("rocksdb.num-entries-active-mem-table"));
     }
 
-    // Set FIRECLOUD_STORE_KEYS=300000 to measure; what is printed is no promise.
+    // Set FIRECLOUD_STORE_KEYS=300000 to use this test as a benchmark. The printed timings are informational only.
     [Fact]
     public async Task A_look_at_the_tombstones_does_not_step_over_those_that_were_dropped()
     {
@@ -68,7 +70,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         await store.SyncAsync();
         var watch = Stopwatch.StartNew();
         Assert.Single(store.Tombstones(300));
-        output.WriteLine($"Tombstones(300) after {keys} were dropped: {watch.Elapsed.TotalMilliseconds:f2} ms");
+        output.WriteLine($"Listing up to 300 tombstones after purging {keys}: {watch.Elapsed.TotalMilliseconds:f2} ms");
         Assert.Equal(1, store.TombstoneScans);
         _bench.Crash();
         store = _bench.Open(options with { Folder = _bench.Folder });
@@ -76,7 +78,7 @@ public sealed class RocksSpaceTests(ITestOutputHelper output) : IDisposable
         {
             watch.Restart();
             Assert.Single(store.Tombstones(300));
-            output.WriteLine($"after opening, {time}: {watch.Elapsed.TotalMilliseconds:f2} ms");
+            output.WriteLine($"Listing tombstones after reopening, {time} call: {watch.Elapsed.TotalMilliseconds:f2} ms");
         }
         Assert.Equal(1, store.TombstoneScans);
     }

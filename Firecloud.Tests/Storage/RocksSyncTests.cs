@@ -1,4 +1,4 @@
-// RocksSyncTests.cs - when what was written is durable, and what a sync that fails does.
+// Tests when writes become durable, and how the store behaves after a sync fails.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -20,7 +20,8 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
         store.BeforeWrite = disk.Wait;
         store.SetPromised(0, Make.Ballot(1));
         var first = store.SyncAsync().AsTask();
-        var same = store.SyncAsync().AsTask(); // nothing was written since: that is what has to be waited for
+        // Nothing was written since the first sync started, so this call waits for the first sync.
+        var same = store.SyncAsync().AsTask();
         Assert.False(same.IsCompleted);
         store.SetPromised(0, Make.Ballot(2));
         Assert.True(store.IsDirty);
@@ -81,7 +82,8 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
             .ContinueWith(
                 _ =>
                 {
-                    second = thread.Begin(() => ran = true); // on the thread itself: queued behind this
+                    // This continuation runs on the sync thread, so the new work item is queued behind the continuation.
+                    second = thread.Begin(() => ran = true);
                     thread.Dispose();
                 },
                 CancellationToken.None,
@@ -94,7 +96,7 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
         Assert.False(ran);
     }
 
-    // Set FIRECLOUD_STORE_KEYS=1000000 to measure; what is printed is no promise.
+    // Set FIRECLOUD_STORE_KEYS=1000000 to use this test as a benchmark. The printed timings are informational only.
     [Fact]
     public async Task Opening_reads_no_records()
     {
@@ -114,19 +116,19 @@ public sealed class RocksSyncTests(ITestOutputHelper output) : IDisposable
         store.Dispose();
         watch.Restart();
         store = _bench.Open(options);
-        output.WriteLine($"opened after closing: {watch.Elapsed.TotalMilliseconds:f0} ms");
+        output.WriteLine($"Time to open after a clean shutdown: {watch.Elapsed.TotalMilliseconds:f0} ms");
         Assert.Equal(keys, store.Count);
         Assert.Equal(0, store.RecordsRead);
         _bench.Crash();
         watch.Restart();
         Assert.Equal(keys, _bench.Open(options with { Folder = _bench.Folder }).Count);
-        output.WriteLine($"opened after a crash: {watch.Elapsed.TotalMilliseconds:f0} ms");
+        output.WriteLine($"Time to open after a crash: {watch.Elapsed.TotalMilliseconds:f0} ms");
         watch.Restart();
         for (var i = 0; i < 200; i++)
         {
             StoreFixture.Put(store, StoreFixture.KeyOf(i), StoreFixture.Value((ulong)(keys + i), "one"));
             await store.SyncAsync();
         }
-        output.WriteLine($"one put per sync: {200 / watch.Elapsed.TotalSeconds:f0} per second");
+        output.WriteLine($"Throughput with one put per sync: {200 / watch.Elapsed.TotalSeconds:f0} puts per second");
     }
 }

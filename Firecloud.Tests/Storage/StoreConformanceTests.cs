@@ -1,4 +1,4 @@
-// StoreConformanceTests.cs - what every store does, in memory or on disk.
+// Tests the IRecordStore contract against both the in-memory store and the RocksDB store.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using Xunit;
@@ -45,7 +45,7 @@ public sealed class StoreConformanceTests : IDisposable
         }
     }
 
-    // Members that recover merge what others send by this order.
+    // A recovering member relies on this order to merge the records that it receives from the other members.
     [Theory, InlineData("memory"), InlineData("rocks")]
     public async Task Keys_of_a_shard_come_leaf_by_leaf_also_what_is_not_synced(string kind)
     {
@@ -157,13 +157,14 @@ public sealed class StoreConformanceTests : IDisposable
             Assert.Single(store.Expired(47, 1));
             Assert.Empty(store.Expired(45, 9));
             Assert.Equal(5, store.Expired(50, 9).Count);
-            Put(store, first + 4, version: 2, expiresAt: 60); // a later expiry
-            Put(store, first + 3, version: 2, expiresAt: 0); // none any more
+            Put(store, first + 4, version: 2, expiresAt: 60); // Postpone the expiration.
+            Put(store, first + 3, version: 2, expiresAt: 0); // Remove the expiration.
             StoreFixture.Put(store, Named(first + 2), StoreFixture.Value(2, null));
             if (sync)
                 await store.SyncAsync();
             Assert.Equal([$"{first}", $"{first + 1}"], Names(store.Expired(50, 9)));
-            Put(store, first + 2, version: 3, expiresAt: 10); // earlier than all that was looked at before
+            // This expiration time is earlier than every time that was queried so far.
+            Put(store, first + 2, version: 3, expiresAt: 10);
             if (sync)
                 await store.SyncAsync();
             Assert.Contains($"{first + 2}", Names(store.Expired(10, 9)));

@@ -1,4 +1,5 @@
-// StoreFolderTests.cs - what damages a folder as a whole, what only refuses it, and how a damaged one is set aside.
+// Tests which problems make an entire data directory corrupt, which problems only prevent the store from opening, and how a
+// corrupt directory is moved aside.
 using Firecloud.Actors.Storage;
 using Xunit;
 
@@ -82,7 +83,7 @@ public sealed class StoreFolderTests : IDisposable
         Damaged("ends with batch 0");
     }
 
-    // As RocksDB words them.
+    // These messages use the exact wording of RocksDB.
     [Theory]
     [InlineData("Corruption: block checksum mismatch: stored = 1, computed = 2  in /d/000009.sst offset 0 size 9", true)]
     [InlineData(
@@ -122,12 +123,12 @@ public sealed class StoreFolderTests : IDisposable
     {
         var store = _bench.Open();
         StoreFolder.Synced = [];
-        StoreFolder.MarkDamaged(_bench.Folder, "Record of shard 3 is damaged.");
+        StoreFolder.MarkDamaged(_bench.Folder, "Record of shard 3 is corrupt.");
         Assert.Equal([_bench.Folder], StoreFolder.Synced);
-        store.SetPromised(0, Make.Ballot(1)); // who has it open can go on
+        store.SetPromised(0, Make.Ballot(1)); // The store that is already open must remain usable.
         await store.SyncAsync();
         store.Dispose();
-        Damaged("Record of shard 3 is damaged.");
+        Damaged("Record of shard 3 is corrupt.");
     }
 
     [Fact]
@@ -158,8 +159,8 @@ public sealed class StoreFolderTests : IDisposable
     [Fact]
     public void What_cant_be_set_aside_is_said()
     {
-        var refusal = Assert.Throws<StoreRefusedException>(() => StoreFolder.SetAside(_bench.Folder, "Lives is damaged."));
-        Assert.Contains("Lives is damaged.", refusal.Message, StringComparison.Ordinal);
+        var refusal = Assert.Throws<StoreRefusedException>(() => StoreFolder.SetAside(_bench.Folder, "The header is corrupt."));
+        Assert.Contains("The header is corrupt.", refusal.Message, StringComparison.Ordinal);
         Assert.Contains(_bench.Folder, refusal.Message, StringComparison.Ordinal);
     }
 
@@ -176,7 +177,7 @@ public sealed class StoreFolderTests : IDisposable
     [Fact]
     public void A_folder_that_cant_be_synced_is_said() =>
         Assert.Contains(
-            "error 2",
+            "errno 2",
             Assert.Throws<IOException>(() => StoreFolder.SyncFolder(_bench.Folder)).Message,
             StringComparison.Ordinal
         );

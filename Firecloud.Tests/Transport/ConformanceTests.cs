@@ -1,4 +1,4 @@
-// ConformanceTests.cs - what Akka.Remote needs of a transport, over real sockets with real actor systems.
+// Tests the behaviour that Akka.Remote requires of a transport, using real sockets and real actor systems.
 using System.Diagnostics;
 using Akka.Actor;
 using Xunit;

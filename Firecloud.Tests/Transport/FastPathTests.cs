@@ -1,4 +1,4 @@
-// FastPathTests.cs - the self-check of the fast path, the fallback to Akka.Remote, and the setting fast-path.
+// Tests the self-check of the fast path, the fallback to Akka.Remote, and the fast-path setting.
 using System.Reflection;
 using System.Text.Json;
 using Akka.Actor;
@@ -56,7 +56,8 @@ public sealed class FastPathTests
         var other = FrameWaysTests.RecorderOf(node);
         (ChangedCodec Codec, string Expected)[] changes =
         [
-            (real with { Encoded = bytes => [.. bytes, 3 << 3, 1] }, "cannot read"), // an additional field
+            // Appends an unknown protobuf field.
+            (real with { Encoded = bytes => [.. bytes, 3 << 3, 1] }, "cannot read"),
             (real with { Sender = _ => other }, "cannot read"),
             (real with { Message = message => new Frame(((Frame)message).Bytes) }, "without calling FrameSerializer"),
             (real with { Decoded = decoded => decoded with { Recipient = other } }, "misreads"),
@@ -215,9 +216,9 @@ public sealed class FastPathTests
         return value;
     }
 
-    // A Ghost is a fake actor reference that records its messages. The outbound ghost receives a frame only if the frame is
-    // passed to Akka. The inbound ghost receives a frame only on the fast path, because Akka resolves its path to the real
-    // recorder.
+    // A RecordingActorRef is a fake actor reference that records its messages. The outbound reference receives a frame only if
+    // the frame is passed to Akka. The inbound reference receives a frame only on the fast path, because Akka resolves its path
+    // to the real recorder.
     private static async Task AssertAkkaCarriesFramesAsync(UdpSystem node)
     {
         await using var peer = UdpSystem.Start(hocon: FrameWaysTests.Frames);

@@ -1,4 +1,4 @@
-// FaultTests.cs - loss, cuts, crashes and restarts, injected below the sessions of real actor systems.
+// Tests real actor systems with packet loss, duplication, reordering and partitions injected below the session layer.
 using Akka.Actor;
 using Akka.Remote;
 using Firecloud.Transport;

@@ -1,4 +1,5 @@
-// FrameWaysTests.cs - frames past Akka.Remote's mailboxes, and together with it.
+// Tests the frame fast path, which bypasses the mailboxes of Akka.Remote, and its interoperation with the regular Akka.Remote
+// path.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Firecloud.Transport;
@@ -32,10 +33,10 @@ public sealed class FrameWaysTests
         var (message, sender) = door.Told.Single();
         Assert.Equal([1, 2, 3], ((Frame)message).Bytes.ToArray());
         sender.Tell(new Frame((byte[])[4]), ActorRefs.NoSender);
-        await UdpSystem.Until(() => !a.Received.IsEmpty, "the answer");
+        await UdpSystem.Until(() => !a.Received.IsEmpty, "the response");
         Assert.Equal([4], Assert.IsType<Frame>(a.Received.Single()).Bytes.ToArray());
 
-        // The actor is closed: its frames are Akka's again, who knows of no such actor.
+        // After the actor is unregistered, its frames go through Akka.Remote, which cannot resolve the fake actor.
         FrameWays.Of(b.System).Close(door);
         await a.TalkWith(b);
         remote.Tell(new Frame((byte[])[5]), ActorRefs.NoSender);
@@ -70,14 +71,15 @@ public sealed class FrameWaysTests
         await a.TalkWith(b);
         recorder.Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
         Assert.Equal(2, akka.Told.Count);
-        // Nor do frames for others go past it: they could take all the room that Akka waits for.
+        // Frames for other actors do not bypass Akka either, because they could use up the send capacity that Akka is waiting
+        // for.
         var other = new Ghost(b.System, "other");
         new FrameRef(FrameWays.Of(a.System), other).Tell(new Frame((byte[])[9]), ActorRefs.NoSender);
         Assert.Single(other.Told);
         a.At(b, "other").Tell(other.Told.Single().Message);
         foreach (var (message, _) in akka.Told)
             a.At(b, "recorder").Tell(message);
-        await UdpSystem.Until(() => b.Received.Count == 2, "what Akka had");
+        await UdpSystem.Until(() => b.Received.Count == 2, "the frames that were queued in Akka");
         recorder.Tell(new Frame((byte[])[3]), ActorRefs.NoSender);
         await UdpSystem.Until(() => b.Received.Count == 3, "the frame");
         Assert.Equal(2, akka.Told.Count);
@@ -95,7 +97,8 @@ public sealed class FrameWaysTests
             .Of(a.System)
             .To(((ExtendedActorSystem)a.System).Provider.ResolveActorRef($"{before.Address}/user/recorder"));
         await before.Crash();
-        recorder.Tell(new Frame((byte[])[1]), ActorRefs.NoSender); // lost, or kept for who comes
+        // This frame is either lost or delivered to the restarted peer.
+        recorder.Tell(new Frame((byte[])[1]), ActorRefs.NoSender);
         await using var after = UdpSystem.Start(port, Frames);
         await a.TalkWith(after);
         recorder.Tell(new Frame((byte[])[2]), ActorRefs.NoSender);
@@ -122,7 +125,8 @@ public sealed class FrameWaysTests
             Assert.False(FrameEnvelope.TryRead(message.AsSpan(0, cut), out _));
     }
 
-    // Frames follow the association that Akka sends messages on; it reads no other, but acknowledges on any.
+    // Fast-path frames must use the association on which Akka sends actor messages, because Akka reads only that association.
+    // Acknowledgements can appear on any association, so they do not identify it.
     [Fact]
     public void Only_a_message_for_an_actor_shows_where_Akka_sends_them()
     {
@@ -131,11 +135,12 @@ public sealed class FrameWaysTests
         byte[] acknowledgement = [1 << 3 | 2, 9, 1 << 3 | 1, 0, 0, 0, 0, 0, 0, 0, 0];
         Assert.False(FrameEnvelope.IsForActor([1 << 3 | 2, 11, .. acknowledgement]));
         Assert.True(FrameEnvelope.IsForActor([1 << 3 | 2, (byte)(message.Length - 2 + 11), .. acknowledgement, .. message[2..]]));
-        Assert.False(FrameEnvelope.IsForActor([2 << 3 | 2, 2, 1 << 3, 1])); // of the association itself
+        // The input is a control message of the Akka association.
+        Assert.False(FrameEnvelope.IsForActor([2 << 3 | 2, 2, 1 << 3, 1]));
         Assert.False(FrameEnvelope.IsForActor([]));
     }
 
-    // A changed byte may still make a frame for somebody, but it never reads past the message.
+    // A message with a modified byte may still parse as a frame, but the parser must never read past the end of the message.
     [Fact]
     public void Whatever_comes_is_read_or_left_to_Akka()
     {
@@ -151,13 +156,17 @@ public sealed class FrameWaysTests
                     read += envelope.Frame.Length == 20 ? 1 : 0;
             }
         }
-        Assert.InRange(read, 256 * 60, 256 * 75); // the bytes of both paths and of the frame may be any
+        // The bytes of the two actor paths and of the frame may have any value.
+        Assert.InRange(read, 256 * 60, 256 * 75);
     }
 
     internal static IActorRef RecorderOf(UdpSystem system) =>
         ((ExtendedActorSystem)system.System).Provider.ResolveActorRef($"{system.Address}/user/recorder");
 
-    /// <summary>A reference to an actor that does not exist: what reaches it did not go by Akka's tree of actors.</summary>
+    /// <summary>
+    /// A fake actor reference that records its messages. Akka cannot resolve its path to this object, so a remote message arrives
+    /// here only through the fast path.
+    /// </summary>
     internal sealed class Ghost(ActorSystem system, string name) : ActorRefBase
     {
         public ConcurrentQueue<(object Message, IActorRef Sender)> Told { get; } = new();

@@ -1,11 +1,11 @@
 namespace Firecloud.Tests.Transport;
 
-/// <summary>Counts what work allocates on this thread.</summary>
+/// <summary>Measures heap allocations on the current thread.</summary>
 internal static class Garbage
 {
     /// <summary>
-    /// Bytes for so many calls: the least of three counts. The runtime now and then charges a thread some kilobytes of its own.
-    /// What the work allocates is in every count.
+    /// Returns the number of bytes that the given number of calls allocate. The result is the minimum of three measurements,
+    /// because the runtime occasionally attributes a few kilobytes of its own allocations to the thread.
     /// </summary>
     public static long BytesOf(int calls, Action work)
     {

@@ -1,5 +1,5 @@
-// LaneTests.cs - what bulk does to small messages of the same pair of nodes. They share one stream, whose order is promised, so a
-// small message waits for what was written before it: producers of bulk keep few bytes under way (docs/architecture.md).
+// Tests how a bulk transfer delays small messages between the same two nodes. All messages share one ordered stream, so a small
+// message waits for all earlier data. Bulk senders must therefore limit their bytes in flight (see docs/architecture.md).
 using System.Diagnostics;
 using Akka.Actor;
 using Xunit;
@@ -18,10 +18,10 @@ public class LaneTests(ITestOutputHelper output)
     {
         var (paced, _, queued) = await PingWhile(underWay: 1);
         var (_, flood, _) = await PingWhile(underWay: int.MaxValue);
-        Assert.True(queued <= 2 * Piece, $"{queued} bytes waited");
+        Assert.True(queued <= 2 * Piece, $"{queued} bytes were queued, but at most two chunks were expected.");
         Assert.True(
             paced < flood / 4,
-            $"usually {paced:0} us while pieces go one by one, up to {flood:0} us while all go at once"
+            $"The median ping time of {paced:0} us with one chunk in flight is not below a quarter of the max ping time of {flood:0} us with unlimited chunks."
         );
     }
 
@@ -52,7 +52,7 @@ public class LaneTests(ITestOutputHelper output)
         times.Sort();
         var rate = Bulk / watch.Elapsed.TotalMicroseconds;
         output.WriteLine(
-            $"{underWay} under way: {rate:0} MB/s; {times.Count} pings, median {times[times.Count / 2]:0} us, most {times[^1]:0} us"
+            $"{underWay} chunks in flight: {rate:0} MB/s, {times.Count} pings, median {times[times.Count / 2]:0} us, max {times[^1]:0} us"
         );
         return (times[times.Count / 2], times[^1], queued);
     }

@@ -1,4 +1,4 @@
-// NameTests.cs - members that are written as names, on real sockets.
+// Tests members that are configured by host name, using real sockets.
 using Xunit;
 
 namespace Firecloud.Tests.Transport;
@@ -7,7 +7,7 @@ public class NameTests
 {
     private static readonly TimeSpan Patience = UdpSystem.Timeout;
 
-    // How the list names both, the same on both; each binds what the list calls it.
+    // The arguments are the hosts of the two members. Both nodes use the same member list, and each node binds to its own entry.
     [Theory]
     [InlineData("localhost", "localhost")]
     [InlineData("localhost", "127.0.0.1")]
@@ -21,14 +21,14 @@ public class NameTests
         Assert.Equal((first, second), (a.Address.Host, b.Address.Host));
         await a.AskUntilAnswered(b, Patience);
         await b.AskUntilAnswered(a, Patience);
-        // As members: by number, heard by their probes, with a route.
+        // Each node must recognize the other as a member, receive its link probes and have a direct route to it.
         await UdpSystem.Until(
             () => a.Peer(b).Result is { Member: 1, Heard: true, RouteKnown: true, Relays.Count: 0 },
-            "the second is known to the first"
+            "the first node recognizes the second as a member"
         );
         await UdpSystem.Until(
             () => b.Peer(a).Result is { Member: 0, Heard: true, RouteKnown: true, Relays.Count: 0 },
-            "the first is known to the second"
+            "the second node recognizes the first as a member"
         );
         Assert.Equal((0, 0), ((await a.Statistics()).RelayRefused, (await b.Statistics()).RelayRefused));
     }

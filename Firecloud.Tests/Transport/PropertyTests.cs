@@ -1,4 +1,5 @@
-// PropertyTests.cs - what must hold for any input, and is shrunk to a small example when it does not. CsCheck prints the seed.
+// Property-based tests of the transport's data structures. On failure, CsCheck shrinks the input to a small example and prints
+// the seed.
 using CsCheck;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sessions;
@@ -70,8 +71,8 @@ public class PropertyTests
                 Assert.All(plain, n => Assert.True(ranges.Contains(n)));
             });
 
-    // What happens to a piece on its way, and how large the next one may be: 0 it arrives, 1 it is lost and that is noticed, 2 it
-    // is thought lost and arrives after all (late), 3 it arrives and its acknowledgement is lost.
+    // Each generated step gives the outcome and the max size of one segment. The outcomes are: 0, delivered; 1, lost and detected
+    // as lost; 2, declared lost but delivered late; 3, delivered but the acknowledgement is lost.
     [Fact]
     public void A_stream_arrives_whole_within_its_windows_whatever_happens_to_pieces() =>
         Gen.Select(Gen.Int[0, 5_000].Array[1, 12], Gen.Select(Gen.Int[0, 3], Gen.Int[1, 1_500]).Array[1, 100])
@@ -89,7 +90,7 @@ public class PropertyTests
                     var (buffer, late) = (new byte[1_500], new Queue<(long Offset, byte[] Data)>());
                     for (var step = 0; !sender.IsFlushed; step++)
                     {
-                        Assert.True(step < 100_000, "it never ends");
+                        Assert.True(step < 100_000, "The stream was not flushed within 100,000 steps.");
                         var (fate, room) = step < fates.Length ? fates[step] : (0, 1_500);
                         var count = sender.Take(buffer.AsSpan(0, room), out var offset);
                         if (count == 0 || step % 3 == 2)

@@ -1,4 +1,4 @@
-// ReceiveLaneTests.cs - actors on the thread that receives.
+// Tests the inline dispatcher, which runs actors on the transport's receive thread.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Dispatch;
@@ -34,7 +34,8 @@ public sealed class ReceiveLaneTests
                     Assert.True(ReceiveLane.TryAdd(then));
             }
         });
-        Assert.False(ReceiveLane.TryAdd(new Work(() => { }))); // this thread receives nothing
+        // The test thread is not bound to an inline work queue.
+        Assert.False(ReceiveLane.TryAdd(new Work(() => { })));
     }
 
     [Fact]
@@ -101,7 +102,7 @@ public sealed class ReceiveLaneTests
             order.Enqueue("second");
             done.SetResult();
         });
-        ReceiveLane.BeginOnPool(new Work(() => order.Enqueue(ReceiveLane.TryAdd(second) ? "first" : "no lane")));
+        ReceiveLane.BeginOnPool(new Work(() => order.Enqueue(ReceiveLane.TryAdd(second) ? "first" : "no inline queue")));
         await done.Task.WaitAsync(UdpSystem.Timeout);
         Assert.Equal(["first", "second"], order);
     }
@@ -129,7 +130,7 @@ public sealed class ReceiveLaneTests
         {
             remote.Tell(new Frame((byte[])[i]), FrameWaysTests.RecorderOf(b));
             if (i % 10 == 9)
-                await UdpSystem.Until(() => b.Received.Count == i + 1, "the answers");
+                await UdpSystem.Until(() => b.Received.Count == i + 1, "the responses");
         }
         Assert.Equal(Enumerable.Range(0, 200), b.Received.Select(m => (int)((Frame)m).Bytes.Span[0]));
         var onLane = threads.Where(t => t.Thread == "firecloud-udp-receive").ToList();

@@ -1,4 +1,5 @@
-// SpiTests.cs - the transport alone, without Akka's protocol on top: Listen, Associate, Write, Disassociate, Shutdown, limits.
+// Tests the transport directly through Akka's transport SPI (Listen, Associate, Write, Disassociate and Shutdown), without the
+// Akka protocol layer.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
@@ -85,7 +86,7 @@ public sealed class SpiTests : IAsyncLifetime
         if (together)
             Assert.True(Statistics(a).SendCalls < Statistics(a).DatagramsOut, $"{Statistics(a)}");
         else
-            await UdpSystem.Until(() => Statistics(a) is var s && s.SendCalls == s.DatagramsOut, "a call for each datagram");
+            await UdpSystem.Until(() => Statistics(a) is var s && s.SendCalls == s.DatagramsOut, "one system call per datagram");
     }
 
     [Theory]
@@ -129,10 +130,10 @@ public sealed class SpiTests : IAsyncLifetime
         Close(first);
         await UdpSystem.Until(
             () => firstThere.Ended == 1 && secondThere.Payloads.Count == 1 && backThere.Payloads.Count == 1,
-            "end of the first"
+            "the first association closes and the other two deliver their messages"
         );
         Assert.True(second.Handle.Write(ByteString.CopyFromUtf8("still here")));
-        await UdpSystem.Until(() => secondThere.Payloads.Count == 2, "the second lives");
+        await UdpSystem.Until(() => secondThere.Payloads.Count == 2, "the second association still delivers messages");
         Assert.Equal((0, 0), (secondThere.Ended, backThere.Ended));
     }
 
@@ -150,11 +151,11 @@ public sealed class SpiTests : IAsyncLifetime
             await UdpSystem.Until(() => theirs.Ended > 0, "Disassociated");
             Assert.Equal(20, theirs.Payloads.Count);
             Assert.Equal((DisassociateInfo.Unknown, 1, 0), (theirs.Info, theirs.Ended, ours.Ended));
-            await UdpSystem.Until(() => !ours.Handle.Write(ByteString.Empty), "writes are refused");
+            await UdpSystem.Until(() => !ours.Handle.Write(ByteString.Empty), "writes to the closed association are rejected");
         }
         await UdpSystem.Until(
             () => Statistics(a).Peers[0].Associations == 0 && Statistics(b).Peers[0].Associations == 0,
-            "nothing is left over"
+            "all associations are removed"
         );
         Assert.Equal(0, Statistics(a).InternalErrors + Statistics(b).InternalErrors);
     }
@@ -182,7 +183,7 @@ public sealed class SpiTests : IAsyncLifetime
         for (var i = 0; i < 10; i++)
             ours.Handle.Write(ByteString.CopyFromUtf8("old"));
         var again = await Start($"port = {b.Address.Port}");
-        await UdpSystem.Until(() => ours.Ended == 1, "the old association ends");
+        await UdpSystem.Until(() => ours.Ended == 1, "the old association closes");
         var (fresh, theirs) = await Connect(a, again);
         fresh.Handle.Write(ByteString.CopyFromUtf8("new"));
         await UdpSystem.Until(() => !theirs.Payloads.IsEmpty, "a message on the new association");
@@ -208,7 +209,7 @@ public sealed class SpiTests : IAsyncLifetime
             var b = await Start($"port = {port}");
             port = b.Address.Port!.Value;
             await a.Transport.ManagementCommand(new SetLinkFault(b.Address, fault));
-            // Crossing handshakes: both begin at once.
+            // Both sides start a handshake concurrently.
             var ways = new[] { Connect(a, b), Connect(b, a) };
             var text = new string('x', 500);
             foreach (var (ours, theirs) in await Task.WhenAll(ways))
@@ -234,7 +235,7 @@ public sealed class SpiTests : IAsyncLifetime
         await UdpSystem.Until(() => b.Accepted.Count == 1, "the association is open");
         await UdpSystem.Until(
             () => Statistics(a).Peers[0].Associations == 0 && Statistics(b).Peers[0].Associations == 0,
-            "both are gone"
+            "both sides remove the association"
         );
     }
 
@@ -246,7 +247,7 @@ public sealed class SpiTests : IAsyncLifetime
         Close(ours);
         await UdpSystem.Until(
             () => Statistics(a).Peers.All(p => !p.Connected) && Statistics(b).Peers.All(p => !p.Connected),
-            "both forget"
+            "both sides close the idle session"
         );
         var (again, theirs) = await Connect(a, b);
         again.Handle.Write(ByteString.CopyFromUtf8("x"));
@@ -270,7 +271,7 @@ public sealed class SpiTests : IAsyncLifetime
             random.NextBytes(datagram);
             if (datagram.Length > 24 && i % 3 > 0)
             {
-                // Looks right up to here; every other one even has a good checksum.
+                // Two thirds of the datagrams get a well-formed header, and half of those also get a valid checksum.
                 DatagramHeader
                     .Direct(
                         (DatagramKind)random.Next(0, 7),
@@ -285,7 +286,7 @@ public sealed class SpiTests : IAsyncLifetime
             sent += datagram.Length;
         }
         ours.Handle.Write(ByteString.CopyFromUtf8("through"));
-        await UdpSystem.Until(() => theirs.Payloads.Count == 1 && Statistics(b).UnknownSession > 0, "a message among garbage");
+        await UdpSystem.Until(() => theirs.Payloads.Count == 1 && Statistics(b).UnknownSession > 0, "the valid message arrives after the invalid datagrams");
         var statistics = Statistics(b);
         Assert.True(statistics.Malformed > 0 && statistics.WrongChecksum > 0);
         Assert.Equal(0, statistics.InternalErrors);
@@ -293,7 +294,7 @@ public sealed class SpiTests : IAsyncLifetime
         var answered = 0L;
         while (attacker.Available > 0)
             answered += (await attacker.ReceiveAsync()).Buffer.Length;
-        Assert.True(answered <= sent, $"{answered} bytes answered to {sent}");
+        Assert.True(answered <= sent, $"The transport amplified traffic by responding with {answered} bytes to {sent} bytes.");
     }
 
     [Fact]
@@ -302,16 +303,17 @@ public sealed class SpiTests : IAsyncLifetime
         var a = await Start();
         using var client = new UdpClient(new IPEndPoint(IPAddress.Loopback, 0));
         client.Connect(IPAddress.Loopback, a.Address.Port!.Value);
-        await client.SendAsync("GET [nobody]"u8.ToArray());
-        await UdpSystem.Until(() => Statistics(a).TextDatagrams == 1, "a text without a handler");
+        await client.SendAsync("GET [unhandled]"u8.ToArray());
+        await UdpSystem.Until(() => Statistics(a).TextDatagrams == 1, "the text datagram is counted although no handler is set");
         await a.Transport.ManagementCommand(
             new SetTextHandler(
                 (text, reply) =>
                 {
                     if (text.StartsWith("PUT"u8))
-                        throw new InvalidOperationException("a bug of the handler");
+                        throw new InvalidOperationException("Injected handler failure.");
                     var copy = text.ToArray();
-                    Task.Run(() => reply.Send([.. "OK "u8, .. copy])); // replies may come later, from elsewhere
+                    // A handler may reply later and from another thread.
+                    Task.Run(() => reply.Send([.. "OK "u8, .. copy]));
                 }
             )
         );
@@ -326,8 +328,8 @@ public sealed class SpiTests : IAsyncLifetime
     [InlineData("port = 70000", "port = 70000: must be 0 to 65535")]
     [InlineData("connect-timeout = 5 s", "connect-timeout = 5 s: must be 10 ms to 1000 ms")]
     [InlineData("max-datagram = 100 B", "max-datagram = 100 B: must be 1200 to 65507 bytes")]
-    [InlineData("members = [\"nonsense\"]", "members = nonsense: each must be host:port")]
-    [InlineData("members = [\"a:1\", \"A:1\"]", "members = a:1: each once")]
+    [InlineData("members = [\"nonsense\"]", "members = nonsense: each entry must have the form host:port")]
+    [InlineData("members = [\"a:1\", \"A:1\"]", "members = a:1: each member must be listed only once")]
     [InlineData("link-timeout = 50 ms", "link-timeout = 50 ms: must be 75 ms to 10000 ms")]
     [InlineData("relay-rate = -1 B", "relay-rate = -1 B: must be 0 to")]
     [InlineData("datagrams-per-call = 0", "datagrams-per-call = 0: must be 1 to 64")]
@@ -417,7 +419,8 @@ public sealed class SpiTests : IAsyncLifetime
 
         public DisassociateInfo? Info { get; private set; }
 
-        // Not public, yet it decides between healing and quarantine (akka.remote's EndpointReader.HandleDisassociated).
+        // Disassociated.Info is not public, but Akka uses it to choose between reconnecting and quarantining (see
+        // EndpointReader.HandleDisassociated in Akka.Remote).
         private static readonly System.Reflection.FieldInfo InfoField = typeof(Disassociated).GetField(
             "Info",
             System.Reflection.BindingFlags.Instance

@@ -1,4 +1,3 @@
-// UdpSystem.cs - an ActorSystem on the UDP transport for tests: port from the OS, no shutdown hooks, quiet log.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Configuration;
@@ -7,7 +6,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport;
 
-/// <summary>Disposing crashes the transport first, so that no test waits for a graceful end.</summary>
+/// <summary>
+/// An actor system on the UDP transport for tests, with an ephemeral port, no shutdown hooks and minimal logging. Disposing
+/// crashes the transport first, so that tests do not wait for a graceful shutdown.
+/// </summary>
 internal sealed class UdpSystem : IAsyncDisposable
 {
     /// <summary>Restores the transport's own failure detection, for tests that wait until a peer is unreachable.</summary>
@@ -22,7 +24,7 @@ internal sealed class UdpSystem : IAsyncDisposable
           log-dead-letters = off
           log-dead-letters-during-shutdown = off
           actor.provider = remote
-          # Akka's own now and then waits for ever when it starts.
+          # Akka's default scheduler occasionally hangs at startup.
           scheduler.implementation = "Firecloud.Transport.Timing.SleepingScheduler, Firecloud.Transport"
           coordinated-shutdown {
             run-by-clr-shutdown-hook = off
@@ -76,7 +78,10 @@ internal sealed class UdpSystem : IAsyncDisposable
             )
         );
 
-    /// <summary>A reference without uid, so that it outlives the other side's restarts.</summary>
+    /// <summary>
+    /// Returns a selection for an actor of another system. The selection has no actor UID, so it remains valid when that system
+    /// restarts.
+    /// </summary>
     public ActorSelection At(UdpSystem other, string actor) => System.ActorSelection($"{other.Address}/user/{actor}");
 
     /// <summary>Collects the events of the given types that this system publishes from now on.</summary>
@@ -119,20 +124,22 @@ internal sealed class UdpSystem : IAsyncDisposable
         return watch.Elapsed;
     }
 
-    /// <summary>Returns when each has had an answer from the other.</summary>
+    /// <summary>Waits until each of the two systems has received a response from the other.</summary>
     public async Task TalkWith(UdpSystem other)
     {
         await AskUntilAnswered(other);
         await other.AskUntilAnswered(this);
     }
 
-    /// <summary>Waits until a condition holds; fails with what is missing.</summary>
+    /// <summary>
+    /// Waits until a condition is true. On timeout, fails the test with the given description of the condition.
+    /// </summary>
     public static async Task Until(Func<bool> condition, string what, double seconds = 60)
     {
         var watch = global::System.Diagnostics.Stopwatch.StartNew();
         while (!condition())
         {
-            Assert.True(watch.Elapsed.TotalSeconds < seconds, $"not within {seconds} s: {what}");
+            Assert.True(watch.Elapsed.TotalSeconds < seconds, $"Timed out after {seconds} s while waiting for: {what}");
             await Task.Delay(5);
         }
     }

@@ -1,5 +1,5 @@
-// WallClockTests.cs - the transport's timing guarantees on real sockets. These tests measure real time or starve the thread pool,
-// so no other test may run at the same time.
+// Tests the transport's timing guarantees on real sockets. These tests measure real time or starve the thread pool, so no other
+// test may run at the same time.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Net;
@@ -25,12 +25,12 @@ public sealed class WallClockTests(ITestOutputHelper output)
         var watch = Stopwatch.StartNew();
         await b.Manage(new Crash());
         await UdpSystem.Until(() => events.OfType<PeerUnreachable>().Any(), "PeerUnreachable", 2);
-        output.WriteLine($"noticed after {watch.ElapsedMilliseconds} ms");
-        Assert.True(watch.ElapsedMilliseconds < 600, $"noticed after {watch.ElapsedMilliseconds} ms");
+        output.WriteLine($"The crash was detected after {watch.ElapsedMilliseconds} ms");
+        Assert.True(watch.ElapsedMilliseconds < 600, $"Detecting the crash took {watch.ElapsedMilliseconds} ms, but the limit is 600 ms.");
         await b.System.Terminate();
         await using var again = Start(b.Address.Port!.Value);
         var took = await a.AskUntilAnswered(again, TimeSpan.FromSeconds(3));
-        output.WriteLine($"reached after {took.TotalMilliseconds:0} ms");
+        output.WriteLine($"The restarted peer responded after {took.TotalMilliseconds:0} ms");
         await UdpSystem.Until(() => events.Last() is PeerReachable, "PeerReachable", 2);
     }
 
@@ -49,7 +49,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
         await a.Fault(b, new LinkFault { DropIn = dropIn, DropOut = dropOut });
         await UdpSystem.Until(
             () => fromA.LastOrDefault() is PeerUnreachable && fromB.LastOrDefault() is PeerUnreachable,
-            "both sides notice",
+            "both sides detect the partition",
             2
         );
         for (var i = 0; i < 100; i++)
@@ -61,11 +61,11 @@ public sealed class WallClockTests(ITestOutputHelper output)
         var watch = Stopwatch.StartNew();
         await UdpSystem.Until(
             () => fromA.LastOrDefault() is PeerReachable && fromB.LastOrDefault() is PeerReachable,
-            "both sides notice the heal",
+            "both sides detect that the partition has healed",
             2
         );
-        output.WriteLine($"healed after {watch.ElapsedMilliseconds} ms");
-        Assert.True(watch.ElapsedMilliseconds < 400, $"healed after {watch.ElapsedMilliseconds} ms");
+        output.WriteLine($"The peers were reachable again after {watch.ElapsedMilliseconds} ms");
+        Assert.True(watch.ElapsedMilliseconds < 400, $"Recovering from the partition took {watch.ElapsedMilliseconds} ms, but the limit is 400 ms.");
         await a.AskUntilAnswered(b, TimeSpan.FromSeconds(3));
         await b.AskUntilAnswered(a, TimeSpan.FromSeconds(3));
         Assert.Equal(before, (await a.Peer(b)).Associations);
@@ -93,7 +93,8 @@ public sealed class WallClockTests(ITestOutputHelper output)
         var done = new TaskCompletionSource();
         new Thread(() =>
         {
-            stop.Token.WaitHandle.WaitOne(TimeSpan.FromSeconds(1)); // about three times unreachable-after
+            // One second is about three times the unreachable-after setting.
+            stop.Token.WaitHandle.WaitOne(TimeSpan.FromSeconds(1));
             stop.Cancel();
             done.SetResult();
         }).Start();
@@ -116,7 +117,7 @@ public sealed class WallClockTests(ITestOutputHelper output)
         var error = await Assert.ThrowsAsync<InvalidAssociationException>(() => task);
         var elapsedMs = watch.ElapsedMilliseconds;
         await transport.Shutdown();
-        Assert.Contains("no answer within", error.Message, StringComparison.Ordinal);
+        Assert.Contains("no response within", error.Message, StringComparison.Ordinal);
         Assert.InRange(elapsedMs, 500, 1_500);
     }
 

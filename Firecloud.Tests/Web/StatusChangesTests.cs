@@ -24,16 +24,16 @@ public sealed class StatusChangesTests
     public static TheoryData<string, NodeStatus?> Changes { get; } =
         new()
         {
-            { "It does not answer any more.!", null },
+            { "The node stopped responding.!", null },
             { "", Well with { UptimeMs = 200 } },
-            { "It was started again.", Well with { UptimeMs = 50 } },
-            { "It refuses requests: 1 of 2 votes needed are in reach.!", Well with { Serving = false, VotesReachable = 1 } },
-            { "It takes what it lacks from the others. It serves.", Well with { State = "recovering" } },
-            { "It does not reach b:1 any more.!", With(Member(1, "b:1") with { Reachable = false }) },
-            { "It reaches b:1 via c:1.!", With(Member(1, "b:1", "via c:1")) },
-            { "d:1 is a member now. b:1 is no member any more.", With(Member(1, "d:1")) },
+            { "The node restarted.", Well with { UptimeMs = 50 } },
+            { "The node is not serving requests (reachable votes: 1, quorum: 2).!", Well with { Serving = false, VotesReachable = 1 } },
+            { "The node is recovering its state from the other members. The node is serving requests.", Well with { State = "recovering" } },
+            { "b:1 became unreachable.!", With(Member(1, "b:1") with { Reachable = false }) },
+            { "Traffic to b:1 is relayed via c:1.!", With(Member(1, "b:1", "via c:1")) },
+            { "d:1 joined the cluster. b:1 was removed from the cluster.", With(Member(1, "d:1")) },
             { "replacing", Well with { Change = "replacing" } },
-            { "Its disk has no room for new values.!", Well with { Store = new StoreStatus("disk", "/", 0, Full: true, []) } },
+            { "The disk is full, so the node cannot store new values.!", Well with { Store = new StoreStatus("disk", "/", 0, Full: true, []) } },
         };
 
     [Theory]
@@ -43,18 +43,18 @@ public sealed class StatusChangesTests
     [Fact]
     public void What_ends_is_told_too()
     {
-        Assert.Equal("It answers. It serves.", Between(null, Well));
+        Assert.Equal("The node started responding. The node is serving requests.", Between(null, Well));
         Assert.Equal("", Between(null, null));
-        Assert.Equal("It reaches b:1 again.", Between(With(Member(1, "b:1") with { Reachable = false }), Well));
-        Assert.Equal("It reaches b:1 directly again.", Between(With(Member(1, "b:1", "via c:1")), Well));
-        Assert.Equal("The change of the members is over.", Between(Well with { Change = "x" }, Well));
+        Assert.Equal("b:1 became reachable.", Between(With(Member(1, "b:1") with { Reachable = false }), Well));
+        Assert.Equal("The direct link to b:1 was restored.", Between(With(Member(1, "b:1", "via c:1")), Well));
+        Assert.Equal("The membership change ended.", Between(Well with { Change = "x" }, Well));
         Assert.Equal(
-            "a:1 is the master now.",
+            "a:1 became the master.",
             Between(Well with { Members = [Member(0, "a:1", null), .. Well.Members.Skip(1)] }, Well)
         );
     }
 
-    // Bad news end with an exclamation mark.
+    // Joins the messages for all status changes into one string and marks each warning with a trailing exclamation mark.
     private static string Between(NodeStatus? before, NodeStatus? after) =>
         string.Join(' ', StatusChanges.Between(before, after).Select(c => c.IsBad ? $"{c.Text}!" : c.Text));
 

@@ -44,7 +44,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         await PutAsync("app:a", "1");
         using var events = new StreamReader(await (await WatchAsync("bob")).Content.ReadAsStreamAsync());
         Assert.Contains("set data: {\"key\":\"app:a\",\"value\":\"1\"", await NextAsync(events), StringComparison.Ordinal);
-        Assert.Contains("event: current", await NextAsync(events), StringComparison.Ordinal);
+        Assert.Contains("event: caughtup", await NextAsync(events), StringComparison.Ordinal);
         await PutAsync("hidden", "2");
         await PutAsync("app:b", "3");
         Assert.Contains("set data: {\"key\":\"app:b\",\"value\":\"3\"", await NextAsync(events), StringComparison.Ordinal);
@@ -71,7 +71,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         _browser.DefaultRequestHeaders.Add("Last-Event-ID", listed.Split(' ')[1]);
         using var resumed = new StreamReader(await (await WatchAsync("ann")).Content.ReadAsStreamAsync());
         Assert.Contains("event: gap", await NextAsync(resumed), StringComparison.Ordinal);
-        Assert.Contains("event: current", await NextAsync(resumed), StringComparison.Ordinal);
+        Assert.Contains("event: caughtup", await NextAsync(resumed), StringComparison.Ordinal);
     }
 
     [Fact]
@@ -83,7 +83,7 @@ public sealed class WebWatchTests : IAsyncLifetime, IDisposable
         Assert.Equal(HttpStatusCode.OK, (await WatchAsync("ann")).StatusCode);
     }
 
-    // The lines of one event, with blanks between them.
+    // Reads the next server-sent event and returns its lines joined with spaces.
     private static async Task<string> NextAsync(StreamReader events)
     {
         var lines = new List<string>();

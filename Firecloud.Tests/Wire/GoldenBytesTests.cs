@@ -1,7 +1,7 @@
-// GoldenBytesTests.cs - the bytes of one message of every kind, and of every kind of item in it.
+// Pins the encoded bytes of every message kind and of every kind of item within a message.
 //
-// APPEND ONLY: bytes that are here are on the wire between versions that run side by side. A test that fails means that the
-// format has changed: give it back, or write the new form under a new kind or format number and add lines for it.
+// Only append to these cases, because different releases exchange these bytes during a rolling upgrade. A failure means that the
+// wire format has changed. Revert the change, or introduce a new message kind or format number and add cases for it.
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 using Xunit;
@@ -37,7 +37,7 @@ public class GoldenBytesTests
     private static readonly (string Name, object Message, string Hex)[] Golden =
     [
         (
-            "lookup, accept, confirm, read",
+            "replica request: prepare, accept, confirm, read",
             new ReplicaRequest(
                 2,
                 1,
@@ -54,7 +54,7 @@ public class GoldenBytesTests
                 + "0102030405060708 07000303C801AC020404C80102676F"
         ),
         (
-            "ok, held, absent, refused, too old",
+            "replica response: ok, record, absent, refused, too old",
             new ReplicaAnswer(
                 3,
                 1,
@@ -74,7 +74,7 @@ public class GoldenBytesTests
                 + "0102030405060708 0405"
         ),
         (
-            "held, its value withheld",
+            "replica response: record with its value withheld",
             new ReplicaAnswer(
                 3,
                 1,
@@ -112,7 +112,7 @@ public class GoldenBytesTests
                 + "01AC0202 0102030405060708 0502676F030000 0530302D3031"
         ),
         (
-            "done, not run, no quorum",
+            "replies: done, ballot mismatch, no quorum",
             new ReplyBatch(
                 1,
                 [
@@ -159,19 +159,19 @@ public class GoldenBytesTests
             "0105 0000000000000000 0102C80101AC0202 0102030405060708 01AC0202 0102030405060708 050001AC0202 0102030405060708 00"
         ),
         (
-            "welcome",
+            "heartbeat response",
             new Welcome(1, Boot, 2, 3, 4, [5, 6], true, false),
             "011F 0000000000000000 01 0102030405060708 "
                 + "020000000000000003000000000000000400000000000000010205000000000000000600000000000000 00 00"
         ),
         (
-            "hello",
+            "heartbeat",
             new Hello(1, Boot, 0xF1) { Marks = [new(0, 0), new(Boot, 300), new(2, 1), new(0, 0)] },
             "011E 0000000000000000 "
                 + "01 0102030405060708 F100000000000000 04 0000000000000000 00 0102030405060708 AC02 0200000000000000 01 0000000000000000 00"
         ),
         (
-            "welcome with a mark, of one that lost its memory",
+            "heartbeat response with a watermark from a member that lost its state",
             new Welcome(1, Boot, 2, 3, 0, [], false, true)
             {
                 NewestBatch = 300,
@@ -189,7 +189,7 @@ public class GoldenBytesTests
             "010B 0000000000000000 010180028008808040010203613A310203623A3201"
         ),
         (
-            "drop, repair",
+            "replica request: purge, repair",
             new ReplicaRequest(
                 2,
                 1,
@@ -214,15 +214,15 @@ public class GoldenBytesTests
             "0101000000000000000002010102030405060708020500C801AC0202676F200500000600C80102676F2101AC"
                 + "020201020304050607080501AA0000"
         ),
-        ("life question", new LifeQuestion(1, Boot), "010C0000000000000000010102030405060708"),
-        ("life answer", new LifeAnswer(1, Boot, new Lives([0, 1, 0, 200])), "010D0000000000000000010102030405060708000100C801"),
-        ("life announcement", new LifeAnnouncement(1, Boot, 2), "010E000000000000000001010203040506070802"),
+        ("incarnation request", new LifeQuestion(1, Boot), "010C0000000000000000010102030405060708"),
+        ("incarnation response", new LifeAnswer(1, Boot, new Lives([0, 1, 0, 200])), "010D0000000000000000010102030405060708000100C801"),
+        ("register incarnation", new LifeAnnouncement(1, Boot, 2), "010E000000000000000001010203040506070802"),
         (
-            "life noted",
+            "register incarnation ack",
             new LifeNoted(1, Boot, new Lives([0, 1, 0, 200]), [Ballot, default]),
             "010F0000000000000000010102030405060708000100C8010201AC0202010203040506070800"
         ),
-        ("state question", new StateQuestion(1, Boot, 200, 3), "01100000000000000000010102030405060708C80103"),
+        ("state transfer request", new StateQuestion(1, Boot, 200, 3), "01100000000000000000010102030405060708C80103"),
         (
             "state chunk",
             new StateChunk(1, Boot, new Lives([0, 1, 0, 0]), 200, 3, -1, [new(Key, new StoredRecord(Record, true))], Version),
@@ -231,24 +231,24 @@ public class GoldenBytesTests
                 + "0503031112131415161718090101000102030405060708070001AC0202010203040506070805"
         ),
         (
-            "tree question",
+            "tree request",
             new TreeQuestion(1, Boot, [5, 6]),
             "011200000000000000000101020304050607080205000000000000000600000000000000"
         ),
         (
-            "tree answer",
+            "tree response",
             new TreeAnswer(1, Boot, 3, [new ShardLeaves(200, [5, 6])]),
             "011300000000000000000101020304050607080301C8010205000000000000000600000000000000"
         ),
-        ("versions question", new VersionsQuestion(1, Boot, [(200, 63)]), "0114000000000000000001010203040506070801C8013F"),
+        ("versions request", new VersionsQuestion(1, Boot, [(200, 63)]), "0114000000000000000001010203040506070801C8013F"),
         (
-            "versions answer",
+            "versions response",
             new VersionsAnswer(1, Boot, [new KeyVersion(Key, Version, 7)]),
             "011500000000000000000101020304050607080102676F01AC02020102030405060708050700000000000000"
         ),
-        ("records question", new RecordsQuestion(1, Boot, [Key]), "011600000000000000000101020304050607080102676F"),
+        ("records request", new RecordsQuestion(1, Boot, [Key]), "011600000000000000000101020304050607080102676F"),
         (
-            "records answer",
+            "records response",
             new RecordsAnswer(1, Boot, [new(Key, new StoredRecord(Record, false))]),
             "011700000000000000000101020304050607080102676F3F01AC020201020304050607080501AC0202010203"
                 + "04050607080402AABB0601CC01AC020201020304050607080302811112131415161718090503031112131415"
@@ -384,12 +384,12 @@ public class GoldenBytesTests
         ("admin reply", new AdminReply(true, "ok"), "011A000000000000000001026F6B"),
         ("unknown admin reply", new AdminReply(false, "ok") { IsUnknown = true }, "011A000000000000000002026F6B"),
         (
-            "scan question",
+            "scan request",
             new ScanQuestion(1, Boot, new ScanPosition(200, 63, Key), true),
             "011B0000000000000000010102030405060708C8013F03676F01"
         ),
         (
-            "scan answer",
+            "scan response",
             new ScanAnswer(
                 1,
                 1,
@@ -409,7 +409,7 @@ public class GoldenBytesTests
                 + "050002676F1001AC020201020304050607080512"
         ),
         (
-            "configuration news",
+            "configuration update",
             new ConfigurationNews(
                 new ConfigurationRecord(
                     new Configuration(
@@ -427,26 +427,26 @@ public class GoldenBytesTests
             ),
             "0120 0000000000000000 010304800203016101010200000100 0163AC02030101030101010101 0161010101"
         ),
-        ("configuration question", new ConfigurationQuestion(3, 4), "0121 0000000000000000 0304"),
+        ("configuration update request", new ConfigurationQuestion(3, 4), "0121 0000000000000000 0304"),
         (
             "member request",
             new MemberRequest(MemberOrder.Replace, "a:1", "b:2", 1, IsDryRun: true),
             "0122 0000000000000000 0103613A3103623A320101"
         ),
-        ("keys question", new KeysQuestion(300, 5, [0x61]), "0123 0000000000000000 AC02050161"),
-        ("changes question", new ChangesQuestion(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
+        ("keys request", new KeysQuestion(300, 5, [0x61]), "0123 0000000000000000 AC02050161"),
+        ("changes request", new ChangesQuestion(2, 1, 7, 300, 5, true), "0125000000000000000002010700000000000000AC020501"),
         (
-            "changes answer",
+            "changes response",
             new ChangesAnswer(2, 1, 5, 7, 9, 300, [new(Key, Version)], false),
             "01260000000000000000020105070000000000000009AC02000102676F01AC0202010203040506070805"
         ),
         (
-            "watch question",
+            "watch request",
             new WatchQuestion([0x61], 7, 300, new WatchToken([new LogPlace(2, 7, 300)])),
             "0127000000000000000001610700000000000000AC020101020700000000000000AC02"
         ),
         (
-            "watch answer",
+            "watch response",
             new WatchAnswer(
                 7,
                 300,
@@ -458,7 +458,7 @@ public class GoldenBytesTests
             "012800000000000000000700000000000000AC0207000102676F0302676F0701AC020201020304050607080501"
                 + "AA0602676F0401AC020201020304050607080502676F0001AC0202010203040506070805"
         ),
-        ("keys answer", new KeysAnswer(0, [new Key("ab"), new Key("c")]), "0124 0000000000000000 00020261620163"),
+        ("keys response", new KeysAnswer(0, [new Key("ab"), new Key("c")]), "0124 0000000000000000 00020261620163"),
     ];
 
     public static TheoryData<string> Names => [.. Golden.Select(g => g.Name)];
@@ -469,7 +469,7 @@ public class GoldenBytesTests
         var (_, message, hex) = Golden.Single(g => g.Name == name);
         var bytes = RandomMessages.Codec.Encode(message);
         var now = Convert.ToHexString(bytes);
-        Assert.True(now == hex.Replace(" ", "", StringComparison.Ordinal), $"{name} is now {now}");
+        Assert.True(now == hex.Replace(" ", "", StringComparison.Ordinal), $"The encoding of '{name}' has changed to {now}.");
         Assert.Equal(RandomMessages.Text(message), RandomMessages.Text(RandomMessages.Codec.Decode(bytes)));
     }
 

@@ -1,4 +1,4 @@
-// RandomMessages.cs - messages of every kind from a seed, as the nodes could send them; and their content as text, to compare.
+// Generates valid random messages of every kind from a seed, and formats messages as text so that tests can compare them.
 using System.Collections;
 using System.Reflection;
 using System.Text;
@@ -120,7 +120,7 @@ internal sealed class RandomMessages(Random random)
                 Flip(),
                 Flip()
             ),
-            _ => throw new ArgumentOutOfRangeException(nameof(kind), kind, "Teach RandomMessages this kind."),
+            _ => throw new ArgumentOutOfRangeException(nameof(kind), kind, "RandomMessages has no generator for this message kind. Add one."),
         };
 
     private WatchToken Token() => new([new LogPlace(0, Long(), random.NextInt64()), new LogPlace(1 + random.Next(2), Long(), 0)]);
@@ -159,7 +159,9 @@ internal sealed class RandomMessages(Random random)
     private Welcome Welcome() =>
         new(Member(), Long(), Long(), Long(), Long(), Many(Long), Flip(), Flip()) { ReplacesLost = Flip() };
 
-    /// <summary>All that a message holds, private state included, so that a field that the codec forgets shows.</summary>
+    /// <summary>
+    /// Formats all fields of a message, including private fields, so that a comparison reveals any field that the codec omits.
+    /// </summary>
     public static string Text(object? value) =>
         value switch
         {
@@ -394,7 +396,7 @@ internal sealed class RandomMessages(Random random)
 
     private uint Epoch() => Flip() ? 1 : (uint)random.NextInt64(1, (long)uint.MaxValue + 1);
 
-    // Numbers of every length, so that every length of a varint is written.
+    // The random shift produces numbers of every magnitude, so that every varint length is covered.
     private ulong Long() => (ulong)random.NextInt64(long.MinValue, long.MaxValue) >> random.Next(64);
 
     private Key Key() => new([.. Bytes(20), 1]);

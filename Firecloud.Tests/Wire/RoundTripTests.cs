@@ -1,4 +1,4 @@
-// RoundTripTests.cs - what is written is read back, and whatever else arrives is refused as what it is: not a message.
+// Tests that every encoded message decodes to the same message, and that the codec rejects all other input as malformed.
 using System.Globalization;
 using CsCheck;
 using Firecloud.Protocol;
@@ -34,8 +34,7 @@ public class RoundTripTests(ITestOutputHelper output)
             iter: 1000
         );
 
-    // Written again, what was read gives the same bytes: cheaper than comparing all that messages hold, so that millions can be
-    // tried.
+    // Comparing the re-encoded bytes is cheaper than comparing all fields, so that the test can run millions of cases.
     [Fact]
     public void Any_message_that_can_be_written_is_read_back()
     {
@@ -55,12 +54,12 @@ public class RoundTripTests(ITestOutputHelper output)
         });
     }
 
-    // The bounds of writers are those of readers: what lies beyond them is not written.
+    // The encoder enforces the same bounds as the decoder, so that a node never sends a message that its peers would reject.
     [Fact]
     public void What_could_not_be_read_back_is_not_written()
     {
         var ballot = new Ballot(1, Ballot.LastRound, RandomMessages.Members - 1, 5);
-        Accept(ballot, RandomMessages.Shards - 1, new Key("ju")); // of that shard
+        Accept(ballot, RandomMessages.Shards - 1, new Key("ju")); // The key "ju" belongs to the last shard.
         Refuse(ballot with { Round = Ballot.LastRound + 1 }, 0, new Key("k"));
         Refuse(ballot with { Node = RandomMessages.Members }, 0, new Key("k"));
         Refuse(ballot, RandomMessages.Shards, new Key("k"));
@@ -109,16 +108,16 @@ public class RoundTripTests(ITestOutputHelper output)
                     : Damaged(random, RandomMessages.Codec.Encode(messages.Next(kinds[random.Next(kinds.Length)])));
             valid += Decodes(bytes, $"seed {Seed}, case {i}") ? 1 : 0;
         }
-        output.WriteLine($"{valid} of {Cases} were messages");
+        output.WriteLine($"{valid} of {Cases} inputs were valid messages.");
         Assert.InRange(valid, 1, Cases - 1);
     }
 
     [Fact]
     public void Announced_counts_and_lengths_that_are_not_there_allocate_nothing_of_that_size()
     {
-        byte[] huge = [0xff, 0xff, 0xff, 0xff, 0x07]; // the varint of 2^31 - 1
+        byte[] huge = [0xff, 0xff, 0xff, 0xff, 0x07]; // These bytes encode 2^31 - 1 as a varint.
         byte[] endless = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x01];
-        byte[] none = new byte[8]; // of no cluster
+        byte[] none = new byte[8]; // A cluster ID of zero means that the frame belongs to no cluster.
         byte[] eight = [1, 2, 3, 4, 5, 6, 7, 8];
         foreach (var count in new[] { huge, endless })
         {
@@ -157,20 +156,20 @@ public class RoundTripTests(ITestOutputHelper output)
     }
 
     [Theory]
-    [InlineData("0301", "Frame format 3; this node knows 1 and 2")]
-    [InlineData("01000000000000000000", "Message kind 0 is not known")]
-    [InlineData("01FF0000000000000000", "Message kind 255 is not known")]
+    [InlineData("0301", "Frame format 3 is not supported. This node supports formats 1 and 2")]
+    [InlineData("01000000000000000000", "Message kind 0 is not supported")]
+    [InlineData("01FF0000000000000000", "Message kind 255 is not supported")]
     [InlineData(
         "011F000000000000000001010203040506070801020304050607080102030405060708000000000000000008",
-        "Flags 8, known are 7"
+        "flags value 8 has bits outside the supported mask 7"
     )]
-    [InlineData("011B000000000000000001010203040506070800400000", "Leaf 64 of 64")]
-    [InlineData("011B000000000000000001010203040506070800000100", "An empty key")]
-    [InlineData("011E000000000000000004", "Member 4 of 4")]
-    [InlineData("010500000000000000000001800200", "Shard 256 of 256")]
+    [InlineData("011B000000000000000001010203040506070800400000", "Leaf index 64 is out of range for 64")]
+    [InlineData("011B000000000000000001010203040506070800000100", "contains an empty key")]
+    [InlineData("011E000000000000000004", "Member index 4 is out of range for 4 members")]
+    [InlineData("010500000000000000000001800200", "Shard 256 is out of range for 256 shards")]
     [InlineData("01010000000000000000000001020304050607080000", "epoch 0")]
     [InlineData("010100000000000000000081808080100102030405060708", "Epoch 4294967297")]
-    [InlineData("0108000000000000000000", "longer than its message")]
+    [InlineData("0108000000000000000000", "trailing bytes after its message")]
     public void Errors_name_the_value_and_the_limit(string hex, string message)
     {
         var e = Assert.Throws<MalformedBytesException>(() => RandomMessages.Codec.Decode(Convert.FromHexString(hex)));
@@ -196,10 +195,10 @@ public class RoundTripTests(ITestOutputHelper output)
         }
         finally
         {
-            // An item takes some hundred bytes of memory for two on the wire; nothing grows faster than that.
+            // In the worst case, two bytes on the wire decode to an item of a few hundred bytes in memory.
             var allocated = GC.GetAllocatedBytesForCurrentThread() - before;
             if (allocated > 100_000 + 200 * bytes.Length)
-                Assert.Fail($"{which}: {allocated} B for {bytes.Length} B");
+                Assert.Fail($"{which}: decoding {bytes.Length} bytes allocated {allocated} bytes.");
         }
     }
 

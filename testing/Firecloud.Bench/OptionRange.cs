@@ -5,13 +5,13 @@ using System.Numerics;
 
 namespace Firecloud.Bench;
 
-/// <summary>Bounds of numbers on the command line: what is outside is refused with both.</summary>
+/// <summary>Adds range validation to numeric command-line options.</summary>
 internal static class OptionRange
 {
     public static void Within<T>(this Option<T> option, T least, T most)
         where T : struct, INumber<T> => option.Validators.Add(r => Check(r, option.Name, r.GetValueOrDefault<T>(), least, most));
 
-    /// <summary>The same for one that may be left out.</summary>
+    /// <summary>Adds range validation to an optional numeric option.</summary>
     public static void Within<T>(this Option<T?> option, T least, T most)
         where T : struct, INumber<T> =>
         option.Validators.Add(r => Check(r, option.Name, r.GetValueOrDefault<T?>() ?? least, least, most));
@@ -19,7 +19,7 @@ internal static class OptionRange
     private static void Check<T>(OptionResult result, string name, T value, T least, T most)
         where T : struct, INumber<T>
     {
-        if (!(value >= least && value <= most)) // so that what is no number is refused
-            result.AddError(string.Create(CultureInfo.InvariantCulture, $"{name} is {value}; {least} to {most} are allowed."));
+        if (!(value >= least && value <= most)) // The comparison is negated so that NaN is rejected too.
+            result.AddError(string.Create(CultureInfo.InvariantCulture, $"{name} {value} is out of range. Specify {least} to {most}."));
     }
 }

@@ -1,4 +1,4 @@
-// Program.cs - the command line of the measurements. Every comparison is of one run, by turns, on this machine.
+// The command line of the benchmarks. Each comparison alternates between the stores within one run on the local machine.
 using System.CommandLine;
 using Firecloud.Bench.Cluster;
 using Firecloud.Bench.Peers;
@@ -7,7 +7,7 @@ using Firecloud.Bench.Targets;
 using Firecloud.Bench.Transport;
 using Firecloud.Testing;
 
-var root = new RootCommand("Measures Firecloud and what it is compared with.");
+var root = new RootCommand("Benchmarks Firecloud and compares it with other stores.");
 root.Subcommands.Add(TransportBench.Command());
 root.Subcommands.Add(StressBench.LossCommand());
 root.Subcommands.Add(StressBench.OverloadCommand());

@@ -1,5 +1,5 @@
-// LabProgram.cs - what scripts/lab.sh runs: scenarios one after the other, a line for each as it ends, and then the tables.
-// docs/lab.md says what the columns and the exit codes mean.
+// The entry point of scripts/lab.sh. The program runs scenarios in sequence, prints one line per scenario and then prints the
+// result tables. See docs/lab.md for the columns and exit codes.
 using System.Globalization;
 using System.Runtime.InteropServices;
 using System.Text.Json;
@@ -7,7 +7,7 @@ using Grpc.Core;
 
 namespace Firecloud.Lab;
 
-/// <summary>The lab's command line.</summary>
+/// <summary>The command line of the fault-injection tests.</summary>
 internal static class LabProgram
 {
     private const int Failed = 1;
@@ -19,8 +19,8 @@ internal static class LabProgram
     private static readonly string[] Short = ["chain-end", "kill-master", "split"];
     private static readonly JsonSerializerOptions Json = new() { WriteIndented = true };
 
-    /// <summary>Runs it.</summary>
-    /// <param name="args">What follows the word lab.</param>
+    /// <summary>Parses the arguments and runs the selected scenarios or the compare command.</summary>
+    /// <param name="args">The command-line arguments.</param>
     /// <returns>The exit code.</returns>
     public static async Task<int> RunAsync(string[] args)
     {
@@ -35,7 +35,7 @@ internal static class LabProgram
         }
         catch (OperationCanceledException)
         {
-            await Console.Error.WriteLineAsync("The lab was interrupted; everything it built is removed.");
+            await Console.Error.WriteLineAsync("The run was interrupted. All processes and network namespaces that it created were removed.");
             return Interrupted;
         }
     }
@@ -51,7 +51,7 @@ internal static class LabProgram
         }
         if (LabNetwork.WhyNot is { } reason)
         {
-            await Console.Error.WriteLineAsync($"The lab can't run here. {reason}");
+            await Console.Error.WriteLineAsync($"The fault-injection tests cannot run on this machine. {reason}");
             return NotHere;
         }
         using var stop = new CancellationTokenSource();
@@ -84,12 +84,12 @@ internal static class LabProgram
         {
             var scenario = all.FirstOrDefault(s => s.Name == name)
                 ?? throw new ScenarioException(
-                    $"There is no scenario '{name}'; there are {string.Join(", ", all.Select(s => s.Name))}."
+                    $"Unknown scenario '{name}'. Valid names: {string.Join(", ", all.Select(s => s.Name))}."
                 );
             if (scenario.For(arguments.Members) is { } fitting)
                 chosen.Add(arguments.Seconds is { } s ? fitting.Lasting(s * 1000) : fitting);
             else
-                Console.WriteLine($"{name}: left out, it is about nodes that a group of {arguments.Members} does not have.");
+                Console.WriteLine($"{name}: skipped, because it affects only nodes that a cluster of {arguments.Members} members does not have.");
         }
         return chosen;
     }
@@ -124,8 +124,8 @@ internal static class LabProgram
                 result.Failures.Count > 0 ? "FAILED"
                 : result.Missed.Count > 0 ? "missed a target"
                 : "ok";
-            var locked = result.Locked > 0 ? $", {result.Locked} times somebody had the lock" : "";
-            var watched = result.Watched > 0 ? $", watchers were told {result.Watched} changes and {result.WatchGaps} gaps" : "";
+            var locked = result.Locked > 0 ? $", {result.Locked} lock acquisitions" : "";
+            var watched = result.Watched > 0 ? $", watchers received {result.Watched} changes and {result.WatchGaps} gap events" : "";
             Console.WriteLine(
                 string.Create(
                     CultureInfo.InvariantCulture,
@@ -136,7 +136,7 @@ internal static class LabProgram
         return results;
     }
 
-    // One scenario that can't be run does not keep the others from running.
+    // Records a setup failure and returns null, so that the remaining scenarios still run.
     private static async Task<ScenarioResult?> TryRunAsync(
         ScenarioRunner runner,
         Scenario scenario,
@@ -173,16 +173,16 @@ internal static class LabProgram
         return results.Any(r => r.Missed.Count > 0) ? Missed : 0;
     }
 
-    // Said with what was missed, as a pause of that length at one moment is then the disk's.
+    // The slowest sync is reported with a missed target, because a slow disk can explain a gap of the same length.
     private static string DiskOf(ScenarioResult result) =>
         result.SlowestSyncMs is { } sync
-            ? string.Create(CultureInfo.InvariantCulture, $"; the disk's slowest sync took {sync:0} ms")
+            ? string.Create(CultureInfo.InvariantCulture, $"; the slowest disk sync took {sync:0} ms")
             : "";
 
     private static int Compare(string[] folders)
     {
         if (folders.Length == 0)
-            throw new ScenarioException("Say compare FOLDER …: folders of earlier runs.");
+            throw new ScenarioException("Usage: compare DIRECTORY... Specify the output directories of earlier runs.");
         var runs = folders
             .Select(f => JsonSerializer.Deserialize<List<ScenarioResult>>(File.ReadAllText(Path.Combine(f, "results.json")))!)
             .ToList();
@@ -191,7 +191,7 @@ internal static class LabProgram
     }
 }
 
-/// <summary>The lab's arguments.</summary>
+/// <summary>The command-line arguments of the fault-injection tests.</summary>
 internal sealed record LabArguments
 {
     public bool List { get; init; }
@@ -202,18 +202,20 @@ internal sealed record LabArguments
 
     public int Members { get; init; } = 4;
 
-    /// <summary>How long each scenario lasts; null: as it says.</summary>
+    /// <summary>Gets the duration of each scenario in seconds, or null to use the duration in the scenario file.</summary>
     public int? Seconds { get; init; }
 
     public int? Seed { get; init; }
 
-    /// <summary>A HOCON file with further settings of Firecloud's nodes; null for none.</summary>
+    /// <summary>
+    /// Gets the path of a HOCON file with additional settings for the Firecloud nodes, or null if there is none.
+    /// </summary>
     public string? Settings { get; init; }
 
     public string Out { get; init; } = "";
 
-    /// <summary>Reads them.</summary>
-    /// <exception cref="ScenarioException">One is wrong.</exception>
+    /// <summary>Parses the command-line arguments.</summary>
+    /// <exception cref="ScenarioException">An argument is invalid.</exception>
     public static LabArguments Parse(string[] args)
     {
         var (arguments, names) = (new LabArguments(), new List<string>());
@@ -224,7 +226,7 @@ internal sealed record LabArguments
                 "list" => arguments with { List = true },
                 "--peer" => arguments with
                 {
-                    Peer = Value() is "etcd" or "firecloud" ? args[i] : throw Wrong("--peer is etcd, or firecloud"),
+                    Peer = Value() is "etcd" or "firecloud" ? args[i] : throw Wrong("--peer must be etcd or firecloud"),
                 },
                 "--members" => arguments with { Members = Number(3, 4) },
                 "--seconds" => arguments with { Seconds = Number(2, 600) },
@@ -234,24 +236,24 @@ internal sealed record LabArguments
                 {
                     Settings = File.Exists(Path.GetFullPath(Value()))
                         ? Path.GetFullPath(args[i])
-                        : throw Wrong("--settings is a file that is there"),
+                        : throw Wrong("--settings must be an existing file"),
                 },
                 _ when args[i].StartsWith('-') => throw new ScenarioException(
-                    $"'{args[i]}' is not an option: --peer, --members, --seconds, --seed, --settings, --out."
+                    $"Unknown option '{args[i]}'. Valid options: --peer, --members, --seconds, --seed, --settings, --out."
                 ),
                 _ => Named(args[i]),
             };
 
-            string Value() => ++i < args.Length ? args[i] : throw new ScenarioException($"{args[i - 1]} needs a value.");
+            string Value() => ++i < args.Length ? args[i] : throw new ScenarioException($"Option {args[i - 1]} requires a value.");
 
-            ScenarioException Wrong(string allowed) => new($"{allowed}, not '{args[i]}'.");
+            ScenarioException Wrong(string allowed) => new($"{allowed}, but was '{args[i]}'.");
 
             int Number(int least, int most) =>
                 int.TryParse(Value(), NumberStyles.None, CultureInfo.InvariantCulture, out var number)
                 && number >= least
                 && number <= most
                     ? number
-                    : throw Wrong($"{args[i - 1]} is a number from {least} to {most}");
+                    : throw Wrong($"{args[i - 1]} must be an integer from {least} to {most}");
 
             LabArguments Named(string name)
             {

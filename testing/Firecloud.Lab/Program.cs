@@ -1,4 +1,4 @@
 using Firecloud.Lab;
 
-// The lab starts this program again with "hold-lock", so that it can pause and kill a process that holds a lock.
+// Lock scenarios start this program with "hold-lock", so that each lock client runs in its own process.
 return await (args is ["hold-lock", .. var rest] ? LockHolder.RunAsync(rest) : LabProgram.RunAsync(args));

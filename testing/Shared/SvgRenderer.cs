@@ -1,5 +1,5 @@
-// SvgRenderer.cs - compiled into both the benchmark and the lab. It is not part of Firecloud.Testing, because that would make the
-// unit tests depend on ScottPlot and its native libraries.
+// This file is compiled into both the benchmarks and the fault-injection tests. It is not part of Firecloud.Testing, because that
+// would make the unit tests depend on ScottPlot and its native libraries.
 using ScottPlot;
 using SkiaSharp;
 
@@ -34,7 +34,7 @@ internal static class SvgRenderer
         if (installed.Length == 0)
         {
             Console.Error.WriteLine(
-                "No font was found in /usr/share/fonts, so the charts have no labels. As root: apt-get install fonts-liberation"
+                "No font was found in /usr/share/fonts, so the charts have no labels. To install one, run 'apt-get install fonts-liberation' as root."
             );
         }
         return PreferredFonts.FirstOrDefault(installed.Contains) ?? Fonts.Default;

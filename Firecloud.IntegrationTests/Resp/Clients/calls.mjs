@@ -1,4 +1,4 @@
-// Plays calls.json with node-redis against one server: node calls.mjs PORT [2 | 3]
+// Runs the steps in calls.json against one server with the node-redis client. Usage: node calls.mjs PORT [2 | 3]
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { createClient } from 'redis';
@@ -8,7 +8,7 @@ const client = createClient({ socket: { host: '127.0.0.1', port, reconnectStrate
 client.on('error', () => {});
 await client.connect();
 
-// The client's methods by the commands' names in small letters.
+// Maps each lower-case command name to the name of the client method that sends the command.
 const methods = new Map();
 for (let type = client; type; type = Object.getPrototypeOf(type)) {
   for (const name of Object.getOwnPropertyNames(type)) methods.set(name.toLowerCase(), methods.get(name.toLowerCase()) ?? name);
@@ -32,8 +32,8 @@ function options(name, given) {
   return name === 'getex' ? { type: upper[0][0], value: upper[0][1] } : Object.fromEntries(upper);
 }
 
-// Numbers with a fraction are texts for this client.
-const plain = (answer, expected) => (typeof expected === 'number' && typeof answer === 'string' ? Number(answer) : answer);
+// node-redis returns floating-point results as strings, so convert them before comparing.
+const plain = (response, expected) => (typeof expected === 'number' && typeof response === 'string' ? Number(response) : response);
 
 const steps = JSON.parse(readFileSync(new URL('calls.json', import.meta.url), 'utf8'));
 for (const step of steps) {
@@ -41,7 +41,7 @@ for (const step of steps) {
   if (step.error) {
     await assert.rejects(run(step), (e) => e.message.includes(step.error), where);
   } else {
-    const expected = step.answers ?? step.keys ?? step.answer;
+    const expected = step.responses ?? step.keys ?? step.response;
     assert.deepEqual(plain(await run(step), expected), expected, where);
   }
 }

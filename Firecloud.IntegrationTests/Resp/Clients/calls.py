@@ -1,4 +1,4 @@
-"""Plays calls.json with Python's redis client against one server: calls.py PORT."""
+"""Runs the steps in calls.json against one server with the redis-py client. Usage: calls.py PORT"""
 import json
 import pathlib
 import sys
@@ -6,14 +6,14 @@ import sys
 import redis
 
 
-def plain(answer):
-    """What the client makes of an answer, as the file has it."""
-    return [plain(each) for each in answer] if isinstance(answer, (list, tuple)) else answer
+def plain(response):
+    """Converts the tuples in a response to lists, so that the response can be compared with the JSON in calls.json."""
+    return [plain(each) for each in response] if isinstance(response, (list, tuple)) else response
 
 
-def fits(answer, expected):
-    """The client turns OK and PONG into True, and numbers with a fraction into floats."""
-    return plain(answer) == expected or (answer is True and expected in ("OK", "PONG"))
+def fits(response, expected):
+    """Returns True if a response matches the expected value. redis-py converts OK and PONG to True, and decimal numbers to floats."""
+    return plain(response) == expected or (response is True and expected in ("OK", "PONG"))
 
 
 def run(client, step):
@@ -37,14 +37,14 @@ def main():
     steps = json.loads(pathlib.Path(__file__).with_name("calls.json").read_text(encoding="utf-8"))
     for step in steps:
         try:
-            answer = run(client, step)
+            response = run(client, step)
         except redis.ResponseError as e:
-            # The client takes the word ERR off.
+            # redis-py strips the ERR prefix from error messages.
             assert "error" in step and step["error"].removeprefix("ERR ") in str(e), f"{step}: {e}"
             continue
-        expected = step.get("answers", step.get("keys", step.get("answer")))
-        both = zip(answer, expected) if "pipeline" in step else [(answer, expected)]
-        assert "error" not in step and all(fits(a, e) for a, e in both), f"{step}: {answer!r}"
+        expected = step.get("responses", step.get("keys", step.get("response")))
+        both = zip(response, expected) if "pipeline" in step else [(response, expected)]
+        assert "error" not in step and all(fits(a, e) for a, e in both), f"{step}: {response!r}"
     client.close()
     print(f"{len(steps)} steps played by redis-py {redis.__version__}")
 

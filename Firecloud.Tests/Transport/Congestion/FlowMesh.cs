@@ -5,8 +5,10 @@ using Xunit;
 
 namespace Firecloud.Tests.Transport.Congestion;
 
-/// <summary>Senders with more to say than fits, and one receiver behind one queue that overflows, on virtual time. Loss, lateness
-/// and the queue concern both directions alike, except that acknowledgements don't wait in the queue.</summary>
+/// <summary>
+/// Simulates, in virtual time, senders that saturate a shared bottleneck queue in front of one receiver. Loss and reordering
+/// apply to both directions. Acknowledgements bypass the queue.
+/// </summary>
 internal sealed class FlowMesh
 {
     private static readonly byte[] Message = new byte[16 * 1024];
@@ -31,24 +33,27 @@ internal sealed class FlowMesh
 
     public long Now { get; private set; } = 1_000_000;
 
-    /// <summary>Microseconds there and back.</summary>
+    /// <summary>Gets or sets the round-trip time, in microseconds.</summary>
     public long RoundTrip { get; set; } = 200;
 
-    /// <summary>Share of datagrams lost by chance, each way.</summary>
+    /// <summary>Gets or sets the probability, from 0 to 1, that a datagram is randomly lost. Applies to each direction.</summary>
     public double Loss { get; set; }
 
-    /// <summary>Share of datagrams that come later than the next ones, by up to <see cref="LateBy"/> microseconds.</summary>
+    /// <summary>
+    /// Gets or sets the probability that a datagram is delayed by up to <see cref="LateBy"/> microseconds, so that later
+    /// datagrams overtake it.
+    /// </summary>
     public double Late { get; set; }
 
     public int LateBy { get; set; } = 1_000;
 
-    /// <summary>Bytes per microsecond through the queue.</summary>
+    /// <summary>Gets or sets the rate at which the bottleneck queue drains, in bytes per microsecond.</summary>
     public double Rate { get; set; } = 125;
 
-    /// <summary>Bytes that wait in it at most.</summary>
+    /// <summary>Gets or sets the capacity of the bottleneck queue, in bytes.</summary>
     public long Queue { get; set; } = 4 << 20;
 
-    /// <summary>Larger datagrams vanish, both ways.</summary>
+    /// <summary>Gets or sets the path MTU, in bytes. Larger datagrams are silently dropped in both directions.</summary>
     public int PathMtu { get; set; } = 65_507;
 
     public bool Writes { get; set; } = true;
@@ -65,14 +70,14 @@ internal sealed class FlowMesh
 
     public Session Sender(int index = 0) => _ends[2 * index].Session;
 
-    /// <summary>Writes one small message.</summary>
-    /// <param name="index">By which sender.</param>
+    /// <summary>Writes one 100-byte message.</summary>
+    /// <param name="index">The index of the sender that writes the message.</param>
     public void Write(int index = 0) => Assert.True(_ends[2 * index].Association!.Sender.TryWrite(Message.AsMemory(0, 100)));
 
     public long DeliveredBy(int index) => _ends[(2 * index) + 1].Delivered;
 
-    /// <summary>Runs for a time.</summary>
-    /// <returns>Bytes per microsecond of stream data that arrived in it.</returns>
+    /// <summary>Runs the simulation for the given number of microseconds.</summary>
+    /// <returns>The throughput of delivered stream data during the run, in bytes per microsecond.</returns>
     public double Run(long micros)
     {
         var (end, before) = (Now + micros, Delivered);
@@ -133,7 +138,9 @@ internal sealed class FlowMesh
             delay += (long)(_busyUntil - Now);
         }
         else
-            delay += _random.NextInt64(RoundTrip / 2); // or those whose slot was freed last would always find one
+            // Acknowledgements get jitter, because otherwise the senders whose packets just left the queue would always take the
+            // freed space.
+            delay += _random.NextInt64(RoundTrip / 2);
         _network.Enqueue((from.Peer, datagram.ToArray()), Now + delay);
     }
 
@@ -200,6 +207,6 @@ internal sealed class FlowMesh
             _mesh.Delivered += message.Length;
         }
 
-        public void Closed() => throw new InvalidOperationException("an association closed");
+        public void Closed() => throw new InvalidOperationException("An association was closed unexpectedly.");
     }
 }

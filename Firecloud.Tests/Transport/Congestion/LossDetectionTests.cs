@@ -1,4 +1,4 @@
-// LossDetectionTests.cs - round trips, losses and probes as RFC 9002 has them.
+// Tests RTT estimation, loss detection and probe timeouts against RFC 9002.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Xunit;
@@ -13,13 +13,15 @@ public class LossDetectionTests
         var rtt = new RttEstimator();
         rtt.OnSample(10_000, 0, 2_000);
         Assert.Equal((10_000, 5_000), (rtt.SmoothedUs, rtt.VariationUs));
-        // Adjusted 17,000: variation (3 * 5,000 + 7,000) / 4, smoothed (7 * 10,000 + 17,000) / 8
+        // The adjusted RTT is 17,000, so the variation is (3 * 5,000 + 7,000) / 4 and the smoothed RTT is (7 * 10,000 + 17,000) /
+        // 8.
         rtt.OnSample(18_000, 1_000, 2_000);
         Assert.Equal((10_875, 5_500), (rtt.SmoothedUs, rtt.VariationUs));
-        rtt.OnSample(18_000, 90_000, 2_000); // the peer's delay is believed up to the agreed most
+        rtt.OnSample(18_000, 90_000, 2_000); // The ACK delay that the peer reports is capped at the max ACK delay.
         Assert.Equal(10_000, rtt.MinUs);
         Assert.Equal(((7 * 10_875) + 16_000) / 8, rtt.SmoothedUs);
-        rtt.OnSample(10_500, 2_000, 2_000); // never below the least round trip
+        // The ACK delay is not subtracted if the result would be below the min RTT.
+        rtt.OnSample(10_500, 2_000, 2_000);
         Assert.Equal(((7 * 11_515) + 10_500) / 8, rtt.SmoothedUs);
     }
 
@@ -40,9 +42,11 @@ public class LossDetectionTests
         var (acked, lost) = (new List<SentPacket>(), new List<SentPacket>());
         loss.OnAck(Ack(4), 10_400, acked, lost);
         Assert.Equal([4L], acked.Select(p => p.Number));
-        Assert.Equal([0L, 1L], lost.Select(p => p.Number)); // 3 below the largest
+        // Packets 0 and 1 are at least 3 below the largest acknowledged packet.
+        Assert.Equal([0L, 1L], lost.Select(p => p.Number));
         Assert.Equal(20, loss.BytesInFlight);
-        Assert.Equal(200 + (9 * 10_000 / 8), loss.LossAtUs); // packet 2, 9/8 round trips after it was sent
+        // Packet 2 is declared lost 9/8 of an RTT after it was sent.
+        Assert.Equal(200 + (9 * 10_000 / 8), loss.LossAtUs);
         lost.Clear();
         loss.DetectLost(loss.LossAtUs, lost);
         Assert.Equal([2L], lost.Select(p => p.Number));
@@ -65,7 +69,7 @@ public class LossDetectionTests
         loss.OnProbe(50_000, list, 2);
         Assert.Equal(150_000, loss.DeadlineUs);
         loss.OnProbe(150_000, list, 2);
-        Assert.Equal(250_000, loss.DeadlineUs); // not more than the most
+        Assert.Equal(250_000, loss.DeadlineUs); // The probe timeout is capped at its configured maximum.
         loss.OnAck(Ack(0), 1_000, list, []);
         Assert.Equal((0, long.MaxValue), (loss.ProbeCount, loss.DeadlineUs));
         Assert.Equal(10_000, loss.ProbeTimeoutUs);

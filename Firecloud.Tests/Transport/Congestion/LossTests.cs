@@ -1,4 +1,5 @@
-// LossTests.cs - throughput under loss, reordering and overload, on virtual time: what decides is the rules, not the machine.
+// Tests throughput under packet loss, reordering and overload. The tests use virtual time, so the results do not depend on the
+// speed of the machine.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
 using Xunit;
@@ -27,8 +28,8 @@ public class LossTests(ITestOutputHelper output)
             return mesh.Run(200_000);
         }
         var (whole, lossy) = (Rate(0), Rate(loss));
-        output.WriteLine($"{whole:0.0} bytes per microsecond, with loss {lossy:0.0}");
-        Assert.True(lossy >= least * whole, $"{lossy:0.0} of {whole:0.0} bytes per microsecond");
+        output.WriteLine($"Throughput in bytes per microsecond: {whole:0.0} without loss, {lossy:0.0} with loss");
+        Assert.True(lossy >= least * whole, $"Packet loss reduced the throughput from {whole:0.0} to {lossy:0.0} bytes per microsecond.");
     }
 
     [Theory]
@@ -50,11 +51,11 @@ public class LossTests(ITestOutputHelper output)
             .Order()
             .ToList();
         output.WriteLine(
-            $"{rate:0.0} bytes per microsecond, {mesh.DatagramsSent - sent} datagrams, {mesh.Overflowed} overflowed, shares {shares[0]:0.00} to {shares[^1]:0.00}"
+            $"{rate:0.0} bytes per microsecond, {mesh.DatagramsSent - sent} datagrams sent, {mesh.Overflowed} dropped by the queue, senders got {shares[0]:0.00} to {shares[^1]:0.00} of a fair share"
         );
-        Assert.True(rate >= 0.9 * mesh.Rate, $"{rate:0.0} of {mesh.Rate} bytes per microsecond");
+        Assert.True(rate >= 0.9 * mesh.Rate, $"The throughput was only {rate:0.0} of {mesh.Rate} bytes per microsecond.");
         Assert.Equal(0, mesh.Unreachables);
-        Assert.True(shares[0] > 0.1, $"one had {shares[0]:0.00} of its share");
+        Assert.True(shares[0] > 0.1, $"The slowest sender got only {shares[0]:0.00} of its fair share.");
     }
 
     [Fact]
@@ -66,12 +67,12 @@ public class LossTests(ITestOutputHelper output)
         {
             var before = mesh.Delivered;
             mesh.Write();
-            mesh.Run(3_000); // shorter than any probe time-out
+            mesh.Run(3_000); // The run is shorter than the min probe timeout, so no probe can repair a loss.
             if (mesh.Delivered == before && i >= 1_000)
                 late++;
         }
-        output.WriteLine($"{late} of 2,000 were late, {mesh.Sender().Counters.Repeated} repeated");
-        Assert.InRange(late, 0, 40); // 5 % would be 100
+        output.WriteLine($"{late} of 2,000 messages were late, {mesh.Sender().Counters.Repeated} tail packets were duplicated");
+        Assert.InRange(late, 0, 40); // Without duplication, 5 % loss would delay about 100 messages.
         mesh.Loss = 0;
         mesh.Writes = true;
         mesh.Run(200_000);
@@ -89,8 +90,8 @@ public class LossTests(ITestOutputHelper output)
     [Fact]
     public void An_overflowing_queue_is_not_answered_with_repetitions()
     {
-        // 300 senders with a small message each 2 ms: 150,000 a second, of some 170 bytes; 20 bytes per microsecond are some
-        // 118,000.
+        // Each of 300 senders writes a message every 2 ms, which is 150,000 datagrams of about 170 bytes per second. At 20 bytes
+        // per microsecond, the queue carries only about 118,000 per second.
         var mesh = new FlowMesh(1, senders: 300)
         {
             Rate = 20,
@@ -109,9 +110,9 @@ public class LossTests(ITestOutputHelper output)
             repeated += mesh.Sender(i).Counters.Repeated;
             sent += mesh.Sender(i).Counters.PacketsOut;
         }
-        output.WriteLine($"{repeated} of {sent} repeated, {mesh.Overflowed} overflowed");
+        output.WriteLine($"{repeated} of {sent} packets were duplicated, {mesh.Overflowed} were dropped by the queue");
         Assert.True(mesh.Overflowed > 0);
-        Assert.True(repeated < sent / 20, $"{repeated} of {sent}");
+        Assert.True(repeated < sent / 20, $"{repeated} of {sent} packets were duplicated, but fewer than 5 % were expected.");
     }
 
     [Fact]
@@ -127,9 +128,9 @@ public class LossTests(ITestOutputHelper output)
         var (early, sent) = (mesh.Sender().Counters.Lost, mesh.Sender().Counters.PacketsOut);
         var rate = mesh.Run(300_000);
         var (late, more) = (mesh.Sender().Counters.Lost - early, mesh.Sender().Counters.PacketsOut - sent);
-        output.WriteLine($"{early} of {sent}, then {late} of {more} called lost, {mesh.Sender().Counters.Spurious} in error");
+        output.WriteLine($"Packets declared lost: {early} of {sent} during warm-up, then {late} of {more}. Spurious losses: {mesh.Sender().Counters.Spurious}");
         Assert.True(mesh.Sender().Counters.Spurious > 0);
-        Assert.True(late < more / 500, $"{late} of {more} were called lost");
+        Assert.True(late < more / 500, $"{late} of {more} packets were declared lost, but fewer than 0.2 % were expected.");
         Assert.True(rate > 0.9 * mesh.Rate);
     }
 
@@ -138,29 +139,32 @@ public class LossTests(ITestOutputHelper output)
     {
         var window = new CongestionWindow(initialBytes: 100_000, maxBytes: 256_000);
         window.OnAcked(1_000, 1, 100_000, nowUs: 5);
-        Assert.Equal(101_000, window.Bytes); // slow start
+        Assert.Equal(101_000, window.Bytes); // In slow start, the window grows by the number of acknowledged bytes.
         window.OnAcked(1_000, 2, 20_000, nowUs: 6);
-        Assert.Equal(101_000, window.Bytes); // not used, not grown
+        Assert.Equal(101_000, window.Bytes); // An underutilized window does not grow.
         for (var i = 0; i < 5; i++)
             window.OnLost(sentAtUs: 7);
         for (var i = 0; i < 45; i++)
             window.OnAcked(10, 7, 0, nowUs: 10);
         window.OnAcked(10, 11, 0, nowUs: 15);
-        Assert.Equal(101_000, window.Bytes); // 5 of 53: by chance
+        // Losing 5 of 53 packets counts as random loss, so the window does not shrink.
+        Assert.Equal(101_000, window.Bytes);
         for (var i = 0; i < 20; i++)
             window.OnLost(sentAtUs: 12);
         for (var i = 0; i < 40; i++)
             window.OnAcked(10, 12, 0, nowUs: 16);
         window.OnAcked(10, 16, 0, nowUs: 20);
-        Assert.Equal(101_000 * 68 / 100, window.Bytes); // 20 of 61 (32 %): too many
+        // Losing 20 of 61 packets (32 %) counts as congestion, so the window shrinks by 32 %.
+        Assert.Equal(101_000 * 68 / 100, window.Bytes);
         for (var i = 0; i < 60; i++)
             window.OnLost(sentAtUs: 13);
         window.OnAcked(10, 20, 0, nowUs: 25);
         window.OnAcked(10, 26, 0, nowUs: 30);
-        Assert.Equal(68_680, window.Bytes); // sent before it shrank: they say nothing new
+        Assert.Equal(68_680, window.Bytes); // Losses of packets that were sent before the window shrank are ignored.
         for (var i = 0; i < 69; i++)
             window.OnAcked(1_000, 31, 68_680, nowUs: 40);
-        Assert.InRange(window.Bytes, 68_680 + 980, 68_680 + 1_000); // 1/256 of the bound for each window
+        // The window grows by 1/256 of its maximum for each full window that is acknowledged.
+        Assert.InRange(window.Bytes, 68_680 + 980, 68_680 + 1_000);
         for (var i = 0; i < 60; i++)
             window.OnLost(sentAtUs: 41);
         window.OnSpurious(60);
@@ -182,10 +186,10 @@ public class LossTests(ITestOutputHelper output)
         Assert.Equal((3, 9), (reordering.Packets, reordering.Eighths));
         Assert.Equal(1, reordering.OnAck(Frames.Ack(10, 20), 0));
         Assert.Equal((11, 11), (reordering.Packets, reordering.Eighths));
-        Assert.Equal(0, reordering.OnAck(Frames.Ack(10, 20), 0)); // once
+        Assert.Equal(0, reordering.OnAck(Frames.Ack(10, 20), 0)); // Each spurious loss is counted only once.
         for (var i = 0; i < 1_000; i++)
             reordering.OnLost(i);
-        Assert.Equal(32, reordering.OnAck(Frames.Ack(0, 5_000), 0)); // the last ones
+        Assert.Equal(32, reordering.OnAck(Frames.Ack(0, 5_000), 0)); // Only the 32 most recent losses are tracked.
         Assert.Equal((int.MaxValue, Reordering.MostEighths), (reordering.Packets, reordering.Eighths));
         reordering.OnAck(Frames.Ack(0, 6_000), Reordering.ForgetAfter);
         Assert.Equal(int.MaxValue, reordering.Packets);

@@ -1,4 +1,4 @@
-// PathMtuTests.cs - sessions over paths that carry no datagram above some size, a size that changes included; on virtual time.
+// Tests path MTU discovery in virtual time, including paths whose MTU changes during a session.
 using Firecloud.Transport.Congestion;
 using Xunit;
 
@@ -21,10 +21,11 @@ public class PathMtuTests
         var mesh = new FlowMesh(1, 1, datagram: 65_507) { PathMtu = size, Writes = false };
         mesh.Run(4_000_000);
         Assert.InRange(mesh.Sender().DatagramSize, size - 16, size);
-        Assert.Equal((0, 0), (mesh.Sender().Counters.Lost, mesh.Unreachables)); // probes are not counted as lost
+        // Lost MTU probes are not counted as packet loss.
+        Assert.Equal((0, 0), (mesh.Sender().Counters.Lost, mesh.Unreachables));
         var sent = mesh.DatagramsSent;
         mesh.Run(10_000_000);
-        Assert.True(mesh.DatagramsSent - sent < 1_000, "the search ends");
+        Assert.True(mesh.DatagramsSent - sent < 1_000, "The session kept sending MTU probes after the search should have finished.");
     }
 
     [Fact]
@@ -76,7 +77,7 @@ public class PathMtuTests
         mesh.Writes = true;
         var before = mesh.Delivered;
         mesh.Run(200_000);
-        Assert.True(mesh.Delivered > before + (1 << 20), $"{mesh.Delivered - before} bytes in 200 ms");
+        Assert.True(mesh.Delivered > before + (1 << 20), $"Only {mesh.Delivered - before} bytes were delivered in 200 ms.");
         Assert.Equal((1, 0), (mesh.BlackHoles, mesh.Unreachables));
         mesh.Writes = searchesUnderLoad;
         mesh.Run(3_000_000);
@@ -128,7 +129,7 @@ public class PathMtuTests
         (mesh.Loss, mesh.PathMtu) = (0, 1_472);
         var before = mesh.Delivered;
         mesh.Run(300_000);
-        Assert.True(mesh.Sender().Reachable && mesh.Delivered > before + (1 << 20), $"{mesh.Delivered - before} bytes");
+        Assert.True(mesh.Sender().Reachable && mesh.Delivered > before + (1 << 20), $"The session did not recover. It delivered {mesh.Delivered - before} bytes.");
     }
 
     [Fact]
@@ -137,7 +138,7 @@ public class PathMtuTests
         var mtu = new PathMtu(9_000);
         Assert.Equal(9_000, mtu.ProbeSize);
         mtu.OnProbeSent(9_000);
-        Assert.Equal(0, mtu.ProbeSize); // one at a time
+        Assert.Equal(0, mtu.ProbeSize); // Only one MTU probe may be in flight.
         mtu.OnLost(9_000, isProbe: true, 1);
         Assert.Equal(9_000, mtu.ProbeSize);
         mtu.OnProbeSent(9_000);
@@ -168,7 +169,8 @@ public class PathMtuTests
         Assert.False(mtu.FellIntoBlackHole());
         for (var i = 0; i < PathMtu.BlackHoleLosses; i++)
             mtu.OnLost(9_000, isProbe: false, 3);
-        Assert.False(mtu.FellIntoBlackHole()); // nothing comes through at all: a cut
+        // If no packet of any size is acknowledged, the cause is a link failure and not an MTU black hole.
+        Assert.False(mtu.FellIntoBlackHole());
         mtu.OnAcked(500, isProbe: false, 4);
         Assert.True(mtu.FellIntoBlackHole());
         Assert.Equal((PathMtu.Base, 9_000), (mtu.Size, mtu.ProbeSize));

@@ -1,4 +1,4 @@
-// AckRangesTests.cs - what was received, and how that is told.
+// Tests the tracking of received packet numbers and their encoding in ACK frames.
 using Firecloud.Transport.Datagrams;
 using Xunit;
 
@@ -30,7 +30,7 @@ public class AckRangesTests
                 }
                 Assert.True(plain.SetEquals(Enumerable.Range(0, 80).Select(i => (long)i).Where(ranges.Contains)), $"seed {seed}");
                 for (var i = 1; i < ranges.Count; i++)
-                    Assert.True(ranges[i - 1].End < ranges[i].Start, $"seed {seed}: not disjoint");
+                    Assert.True(ranges[i - 1].End < ranges[i].Start, $"Seed {seed}: two ranges overlap or are adjacent.");
             }
         }
     }

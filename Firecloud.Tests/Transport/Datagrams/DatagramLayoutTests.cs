@@ -1,4 +1,4 @@
-// DatagramLayoutTests.cs - headers, varints, checksums and greetings as bytes.
+// Tests the binary encoding of datagram headers, variable-length integers, checksums and Hello payloads.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 using Xunit;
@@ -7,7 +7,7 @@ namespace Firecloud.Tests.Transport.Datagrams;
 
 public class DatagramLayoutTests
 {
-    // RFC 9000, appendix A.1 has these very examples.
+    // The test vectors come from RFC 9000, appendix A.1.
     [Theory]
     [InlineData("C2197C5EFF14E88C", 151_288_809_941_952_652)]
     [InlineData("9D7F3E7D", 494_878_333)]
@@ -38,7 +38,7 @@ public class DatagramLayoutTests
         for (var bit = 0; bit < datagram.Length * 8; bit++)
         {
             if (bit / 8 == 2)
-                continue; // hops: relays change them
+                continue; // Byte 2 is the hops field, which the checksum excludes because relays modify it.
             datagram[bit / 8] ^= (byte)(1 << (bit % 8));
             Assert.NotEqual(DatagramError.None, DatagramHeader.TryRead(datagram, ChecksumSeal.Instance, out _, out _));
             datagram[bit / 8] ^= (byte)(1 << (bit % 8));
@@ -68,7 +68,8 @@ public class DatagramLayoutTests
     [Fact]
     public void The_checksum_is_CRC32C()
     {
-        // "123456789" gives E3069283 (RFC 3720 and every catalogue of CRCs); here byte 2 is taken as 0.
+        // The standard CRC-32C check value for "123456789" is E3069283 (RFC 3720). The datagram checksum treats byte 2, the hops
+        // field, as 0.
         static uint Slow(ReadOnlySpan<byte> bytes)
         {
             var crc = uint.MaxValue;
@@ -110,7 +111,8 @@ public class DatagramLayoutTests
         Assert.NotEqual(Hello.Token(1, 2, 3, 4), Hello.Token(1, 3, 2, 4));
     }
 
-    // Append only: what a later version adds comes behind, and its first four bytes stay where they are.
+    // The Hello layout is append-only. A later version may add fields at the end, but must not move the four bytes that hold the
+    // version range and the length.
     [Fact]
     public void The_layout_of_a_Hello_is_pinned_and_a_later_version_is_read_as_far_as_it_is_known()
     {
@@ -137,14 +139,14 @@ public class DatagramLayoutTests
                 + Convert.ToHexString(key),
             Convert.ToHexString(bytes, 0, length)
         );
-        // Of a later version that still speaks this one; with more behind.
+        // A Hello from a later, compatible version is parsed even though it has additional trailing bytes.
         byte[] later = [.. bytes[..length], 7, 7, 7];
         (later[45], later[47]) = (5, 47);
         Assert.True(Hello.TryRead(later, out var read));
         Assert.Equal((new VersionRange(3, 5), 6UL), (read.Versions, read.Session));
         Assert.Equal(Digest(later[..16], later[32..49], later[57..]), read.Digest);
         Assert.Equal(Digest(bytes[..16], bytes[32..49], bytes[57..length]), hello.WithDigest().Digest);
-        // Of one that does not: nothing but that is read, whatever its layout.
+        // For a Hello from an incompatible version, only the version range is parsed, because the remaining layout is unknown.
         (later[46], later[47]) = (5, 0);
         Assert.True(Hello.TryRead(later, out read));
         Assert.Equal(new VersionRange(5, 5), read.Versions);

@@ -1,4 +1,4 @@
-// RouteFaultTests.cs - four actor systems on real sockets whose links are cut one by one: messages go around.
+// Tests that four actor systems on real sockets route messages around failed links.
 using Akka.Actor;
 using Akka.Remote;
 using Firecloud.Transport;
@@ -27,14 +27,14 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
     public static TheoryData<string, string> Shapes =>
         new()
         {
-            // Directed links that are cut, as from-to.
+            // Each pair of digits names a failed directed link by its source node and its destination node.
             { "chain 0-1-2-3", "02 20 03 30 13 31" },
             { "star around 1", "02 20 03 30 23 32" },
-            { "one link", "03 30" },
-            { "two ways from one", "01 02" },
-            { "one way", "03" },
-            { "three ways of one each", "03 10 21" },
-            { "ring one way round", "02 20 13 31 10 21 32 03" },
+            { "one link in both directions", "03 30" },
+            { "two outbound links of one node", "01 02" },
+            { "one link in one direction", "03" },
+            { "three links in one direction", "03 10 21" },
+            { "unidirectional ring", "02 20 13 31 10 21 32 03" },
         };
 
     [Theory, MemberData(nameof(Shapes))]
@@ -71,14 +71,14 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         var gaps = await Task.WhenAll(talk);
         var after = await Task.WhenAll(_nodes.Select(n => n.Statistics()));
         output.WriteLine(
-            $"{name}: longest wait for an answer {gaps.Max(g => g.Worst):0} ms, {responses.Sum()} answers, "
+            $"{name}: max response time {gaps.Max(g => g.Worst):0} ms, {responses.Sum()} responses, "
                 + $"{gaps.Sum(g => g.Failed)} timed out, "
-                + $"{after.Sum(s => s.Relayed)} relayed, {after.Sum(s => s.SecondPaths)} over second paths"
+                + $"{after.Sum(s => s.Relayed)} datagrams relayed, {after.Sum(s => s.SecondPaths)} sent over secondary paths"
         );
         Assert.Equal(0, gaps.Sum(g => g.Failed));
         Assert.True(after.Sum(s => s.Relayed) > 0);
         Assert.All(after, s => Assert.Equal((0, 0), (s.InternalErrors, s.RelayOverRate)));
-        // The same sessions: nobody handshook anew, nothing was refused.
+        // The session counts are unchanged, so no node performed a new handshake.
         Assert.Equal(before.Select(Sessions), after.Select(Sessions));
         Assert.Equal(uids, _nodes.Select(n => AddressUidExtension.Uid(n.System)));
     }
@@ -97,7 +97,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         var there = await _nodes[0].AskUntilAnswered(_nodes[3]);
         var back = await _nodes[3].AskUntilAnswered(_nodes[1]);
         output.WriteLine(
-            $"reached after {there.TotalMilliseconds:0} ms, reached another after {back.TotalMilliseconds:0} ms more"
+            $"The restarted node was reachable after {there.TotalMilliseconds:0} ms and reached another node {back.TotalMilliseconds:0} ms later"
         );
         await UdpSystem.Until(() => _nodes[0].Peer(_nodes[3]).Result.Relays.SequenceEqual([Name(2)]), "a route through node 2");
     }
@@ -114,7 +114,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         await UdpSystem.Until(
             () =>
                 cuts.All(c => !_nodes[c.A].Peer(_nodes[c.B]).Result.Reachable && !_nodes[c.B].Peer(_nodes[c.A]).Result.Reachable),
-            "a partition"
+            "the peers across the partition become unreachable"
         );
         await UdpSystem.Until(
             () =>
@@ -128,9 +128,9 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         var watch = System.Diagnostics.Stopwatch.StartNew();
         await UdpSystem.Until(
             () => cuts.All(c => _nodes[c.A].Peer(_nodes[c.B]).Result.Reachable && _nodes[c.B].Peer(_nodes[c.A]).Result.Reachable),
-            "reachable again"
+            "all peers become reachable again"
         );
-        output.WriteLine($"healed after {watch.ElapsedMilliseconds} ms");
+        output.WriteLine($"The partition healed after {watch.ElapsedMilliseconds} ms");
         await AllPairsAsync();
         Assert.Equal(before.Select(Sessions), (await Task.WhenAll(_nodes.Select(n => n.Statistics()))).Select(Sessions));
     }
@@ -147,7 +147,8 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         var datagram = new byte[DatagramHeader.Size + 100 + ChecksumSeal.Instance.Overhead];
         for (var i = 0; i < 300; i++)
         {
-            // To be relayed; as if relayed; a probe as if from a member.
+            // The datagrams cycle through three forgeries: a relay request, a datagram that claims to be relayed, and a link
+            // probe that claims to come from a member.
             var kind = i % 3 == 2 ? DatagramKind.Probe : DatagramKind.Data;
             new DatagramHeader(
                 kind,
@@ -162,7 +163,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
             await stranger.SendAsync(datagram);
             // Batches of 50 fit into the small receive buffer that a process without privileges gets.
             if (i % 50 == 49)
-                await UdpSystem.Until(() => _nodes[1].Statistics().Result.RelayRefused > before + i, "all are refused");
+                await UdpSystem.Until(() => _nodes[1].Statistics().Result.RelayRefused > before + i, "all forged datagrams are rejected");
         }
         Assert.Equal(0, (await _nodes[1].Statistics()).InternalErrors);
         await AllPairsAsync();
@@ -179,13 +180,13 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         await CutBothAsync(0, 3, true);
         await UdpSystem.Until(() => told.Any(t => t.To == Name(0) && t.Relays.Count == 1), "blocked");
         await CutBothAsync(0, 3, false);
-        await UdpSystem.Until(() => told.Any(t => t.To == Name(0) && t.Relays.Count == 0), "works again");
+        await UdpSystem.Until(() => told.Any(t => t.To == Name(0) && t.Relays.Count == 0), "the direct route is restored");
         var texts = told.Where(t => t.To == Name(0)).Select(t => t.ToString()).ToList();
         Assert.Contains(
-            $"UDP from {Name(3)} to {Name(0)} is blocked; going by {told.First(t => t.To == Name(0) && t.Relays.Count == 1).Relays[0]}",
+            $"The direct UDP link from {Name(3)} to {Name(0)} is down; relaying through {told.First(t => t.To == Name(0) && t.Relays.Count == 1).Relays[0]}",
             texts
         );
-        Assert.Contains($"UDP from {Name(3)} to {Name(0)} works again", texts);
+        Assert.Contains($"The direct UDP link from {Name(3)} to {Name(0)} is restored", texts);
     }
 
     private static IEnumerable<(int From, int To)> Pairs =>
@@ -222,7 +223,7 @@ public sealed class RouteFaultTests(ITestOutputHelper output) : IAsyncLifetime
         await CutAsync(b, a, cut);
     }
 
-    // One way: what one sends to the other leaves but never arrives.
+    // Fails the link in one direction. The sender still transmits, but the receiver drops every datagram.
     private Task CutAsync(int from, int to, bool cut) =>
         _nodes[to].Fault(_nodes[from], cut ? new LinkFault { DropIn = 1 } : null);
 

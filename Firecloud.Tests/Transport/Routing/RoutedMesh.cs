@@ -1,5 +1,5 @@
-// RoutedMesh.cs - four members with routers and a session for each pair, over a network in memory with virtual time. Requests go
-// from each to each and are answered, so that what a cut costs can be read off exactly.
+// Simulates four members over an in-memory network in virtual time. Each member has a router and one session per peer. Every
+// member sends requests to every other member, so that the latency caused by a link failure can be measured exactly.
 using Firecloud.Tests.Transport.Sessions;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
@@ -19,8 +19,8 @@ internal sealed class RoutedMesh
     private readonly bool[,] _up = new bool[Count, Count];
     private readonly Member[] _nodes;
 
-    /// <param name="seed">Of the delays.</param>
-    /// <param name="size">Bytes of a request and of an answer, from 9.</param>
+    /// <param name="seed">The seed for the random network delays.</param>
+    /// <param name="size">The size of each request and response, in bytes. The minimum is 9.</param>
     public RoutedMesh(int seed, int size = 9)
     {
         (_random, _size) = (new Random(seed), size);
@@ -53,7 +53,9 @@ internal sealed class RoutedMesh
 
     public void ForgetWorst() => (Worst, WorstPair) = (0, "");
 
-    /// <summary>Runs; with <paramref name="ask"/> every member asks every other one each 5 ms.</summary>
+    /// <summary>
+    /// Runs the simulation. If <paramref name="ask"/> is true, every member sends a request to every other member every 5 ms.
+    /// </summary>
     public void Run(long micros, bool ask, Func<bool>? until = null)
     {
         var end = Now + micros;
@@ -85,7 +87,7 @@ internal sealed class RoutedMesh
         Answered++;
         if (Now - askedAt <= Worst)
             return;
-        (Worst, WorstPair) = (Now - askedAt, $"{from} to {to}, asked at {askedAt}");
+        (Worst, WorstPair) = (Now - askedAt, $"request from {from} to {to}, sent at {askedAt} us");
     }
 
     private sealed class Member
@@ -148,7 +150,7 @@ internal sealed class RoutedMesh
             if (kind == DatagramKind.Probe)
             {
                 if (!Router.OnProbe(source, datagram[DatagramHeader.Size..], _mesh.Now))
-                    _mesh.Violation = "a probe makes no sense";
+                    _mesh.Violation = "A router rejected a link probe.";
                 return;
             }
             if (destination == Number)
@@ -158,7 +160,7 @@ internal sealed class RoutedMesh
             }
             if (_rule.Judge(kind, hops, source, origin, destination, Count, datagram.Length, _mesh.Now) != RelayVerdict.Forward)
             {
-                _mesh.Violation ??= $"{Number} refused {source} for {origin} to {destination}";
+                _mesh.Violation ??= $"Member {Number} refused to relay a datagram from {origin} to {destination} that it received from {source}.";
                 return;
             }
             datagram[DatagramHeader.HopsAt] = RelayRule.HopsAfter(hops);
@@ -176,7 +178,8 @@ internal sealed class RoutedMesh
             }
         }
 
-        // Both ask: a message is "q" or "a" and the time of asking.
+        // Both sides of a session send requests. A message is 'q' (request) or 'a' (response), followed by the time at which the
+        // request was sent.
         private sealed class Peer : ISessionOwner, IAssociationSink
         {
             private readonly Member _owner;
@@ -236,11 +239,11 @@ internal sealed class RoutedMesh
                     DatagramHeader.TryRead(datagram, ChecksumSeal.Instance, out var header, out var payload) != DatagramError.None
                 )
                 {
-                    _mesh.Violation ??= "a datagram was damaged by relays";
+                    _mesh.Violation ??= "A relay corrupted a datagram.";
                 }
                 var copies = Session.Counters.Duplicates;
                 if (!Session.Receive(header.Number, payload, _mesh.Now))
-                    _mesh.Violation ??= "a session broke";
+                    _mesh.Violation ??= "A session rejected a packet.";
                 if (Session.Counters.Duplicates != copies)
                     return;
                 if (source == _number)
@@ -279,7 +282,7 @@ internal sealed class RoutedMesh
                 _mesh.OnAnswer(_owner.Number, _number, at);
             }
 
-            public void Closed() => _mesh.Violation ??= "an association closed";
+            public void Closed() => _mesh.Violation ??= "An association was closed unexpectedly.";
 
             private void Write(char kind, long at)
             {

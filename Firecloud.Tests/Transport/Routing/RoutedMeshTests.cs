@@ -1,4 +1,4 @@
-// RoutedMeshTests.cs - what a cut costs: sessions over routes, on virtual time, from seeds.
+// Measures the latency that link failures add to routed sessions, in seeded simulations with virtual time.
 using Xunit;
 using Xunit.Abstractions;
 
@@ -34,23 +34,23 @@ public sealed class RoutedMeshTests(ITestOutputHelper output)
             Assert.True(mesh.IsDone && mesh.AllDirect && mesh.Relayed > 0, $"seed {seed}");
             Assert.Equal((0, 0), (mesh.Refused, mesh.Unreachable));
         }
-        // A way is found before the probes tell of the cut; but where it takes two relays in both directions, because several
-        // links were cut in the same instant, it is the probes that tell: the hearing window and a little more.
+        // Sessions normally find a working path before link probes detect the failure. In the chain topology, both directions
+        // need two relays, so recovery waits for the link probes and takes slightly longer than the link timeout.
         Assert.InRange(worst, 1, name.StartsWith("chain", StringComparison.Ordinal) ? 250_000 : 100_000);
-        output.WriteLine($"{name}: longest wait for an answer {worst / 1_000.0:0.0} ms in {seeds} runs");
+        output.WriteLine($"{name}: max response time {worst / 1_000.0:0.0} ms in {seeds} runs");
     }
 
     [Fact]
     public void A_stream_that_fills_datagrams_is_moved_to_the_second_path()
     {
-        // 200 full datagrams per second: two per probe would not keep up.
+        // The stream sends 200 full datagrams per second, so retransmitting only two per probe timeout could not keep up.
         var mesh = new RoutedMesh(1, size: 1_100);
         mesh.Run(300_000, ask: true);
         mesh.ForgetWorst();
         mesh.Cut(0, 3);
         mesh.Cut(3, 0);
         mesh.Run(600_000, ask: true);
-        output.WriteLine($"longest wait for an answer {mesh.Worst / 1_000.0:0.0} ms");
+        output.WriteLine($"Max response time: {mesh.Worst / 1_000.0:0.0} ms");
         Assert.InRange(mesh.Worst, 1, 60_000);
         Assert.True(mesh.Violation is null && mesh.Unreachable == 0, mesh.Violation);
     }

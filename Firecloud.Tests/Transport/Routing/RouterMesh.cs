@@ -1,5 +1,5 @@
-// RouterMesh.cs - routers of a whole cluster over a network in memory with virtual time: each directed link is up or down,
-// datagrams take a little time, everything from a seed.
+// Simulates the routers of a cluster over an in-memory network in virtual time. Each directed link is either up or down. Datagram
+// delays are random and determined by a seed.
 using Firecloud.Transport.Routing;
 using Xunit;
 
@@ -49,7 +49,9 @@ internal sealed class RouterMesh
             _up[a, b] = true;
     }
 
-    /// <summary>Sets each link of Pairs from a bit.</summary>
+    /// <summary>
+    /// Sets the state of every directed link from a bit mask. Bit i is 1 if link i of <see cref="Pairs"/> is up.
+    /// </summary>
     public void SetDirected(int bits)
     {
         var i = 0;
@@ -93,8 +95,10 @@ internal sealed class RouterMesh
         }
     }
 
-    /// <summary>The links that datagrams from one to the other really pass, as the hops bytes lead them; null if one is
-    /// down.</summary>
+    /// <summary>
+    /// Returns the nodes that a datagram visits on the current route between two nodes, or null if there is no route or one of
+    /// its links is down.
+    /// </summary>
     public List<int>? Follow(int from, int to)
     {
         var path = Routers[from].Table.Routes[to];
@@ -106,16 +110,16 @@ internal sealed class RouterMesh
             if (!_up[at, next])
                 return null;
             visited.Add(next);
-            Assert.True(visited.Count <= 4, "more than two relays");
+            Assert.True(visited.Count <= 4, "The route uses more than two relays.");
             if (hops == RoutePath.Arrived)
                 break;
             (at, next, hops) = (next, RelayRule.Next(hops, to), RelayRule.HopsAfter(hops));
         }
-        Assert.True(visited.Count == visited.Distinct().Count(), "a route visits a node twice");
-        return at == to || next == to ? visited : throw new InvalidOperationException($"{from} to {to} ended at {next}");
+        Assert.True(visited.Count == visited.Distinct().Count(), "The route visits a node twice.");
+        return at == to || next == to ? visited : throw new InvalidOperationException($"The route from {from} to {to} ended at node {next}.");
     }
 
-    /// <summary>Links of the shortest path that really is there; 0 for none.</summary>
+    /// <summary>Returns the number of links on the shortest working path between two nodes, or 0 if no path exists.</summary>
     public int Distance(int from, int to)
     {
         var distance = new int[Count];
@@ -133,8 +137,10 @@ internal sealed class RouterMesh
         return distance[to];
     }
 
-    /// <summary>What is wrong with the routes: null when every pair with a path both ways (which it takes to learn of a path)
-    /// has one that works, and every other pair has none.</summary>
+    /// <summary>
+    /// Returns a description of the first invalid route, or null if all routes are valid. Every known route must work. A pair of
+    /// nodes must have a route if paths exist in both directions, because discovering a path requires the return path.
+    /// </summary>
     public string? Wrong()
     {
         foreach (var (a, b) in Pairs)
@@ -142,9 +148,9 @@ internal sealed class RouterMesh
             var known = Routers[a].Table.Routes[b].IsKnown;
             var possible = Distance(a, b) is > 0 and <= 3;
             if (possible && Distance(b, a) > 0 && Follow(a, b) is null)
-                return $"{a} to {b}: {Routers[a].Table.Routes[b]} does not work";
+                return $"Nodes {a} and {b} are connected, but the route {Routers[a].Table.Routes[b]} does not work.";
             if (known && Follow(a, b) is null)
-                return $"{a} to {b}: {Routers[a].Table.Routes[b]} leads nowhere";
+                return $"Node {a} has the route {Routers[a].Table.Routes[b]} to node {b}, but that route uses a failed link.";
         }
         return null;
     }

@@ -1,4 +1,4 @@
-// RouterTests.cs - routes of four members over every state that their links can have, on virtual time.
+// Tests the routing of four members for every combination of link states, in virtual time.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Routing;
 using Xunit;
@@ -8,7 +8,8 @@ namespace Firecloud.Tests.Transport.Routing;
 
 public sealed class RouterTests(ITestOutputHelper output)
 {
-    private const long Converged = 600_000; // silence counts after 200 ms, what is no longer refreshed after 400 ms
+    // A link times out after 200 ms, and a link report that is not refreshed expires after 400 ms.
+    private const long Converged = 600_000;
     private static readonly int[] Votes = [2, 1, 1, 1];
 
     [Fact]
@@ -36,8 +37,8 @@ public sealed class RouterTests(ITestOutputHelper output)
             mesh.Run(RouterMesh.Settings.HoldDownUs + 500_000);
             Assert.All(mesh.Pairs, p => Assert.Equal(RoutePath.Direct, mesh.Routers[p.From].Table.Routes[p.To]));
         }
-        output.WriteLine($"routes are right {slowest / 1_000.0:0} ms after a cut at the latest");
-        output.WriteLine("votes 2-1-1-1                              expected   here");
+        output.WriteLine($"Routes converged at most {slowest / 1_000.0:0} ms after a link failure");
+        output.WriteLine("votes 2-1-1-1                              expected   actual");
         output.WriteLine($"node-states able to serve (of 256)              212    {serving}");
         output.WriteLine($"states where all four serve (of 64)              38     {allServe}");
         Assert.Equal((212, 38), (serving, allServe));
@@ -61,7 +62,7 @@ public sealed class RouterTests(ITestOutputHelper output)
             serving += Enumerable.Range(0, 4).Count(n => Serves(mesh, n));
         }
         output.WriteLine(
-            $"node-states able to serve: {serving} of 16,384; routes are right {slowest / 1_000.0:0} ms after a cut at the latest"
+            $"Node states able to serve: {serving} of 16,384. Routes converged at most {slowest / 1_000.0:0} ms after a link failure"
         );
         Assert.Equal(10_624, serving);
     }
@@ -92,7 +93,7 @@ public sealed class RouterTests(ITestOutputHelper output)
             worst = Math.Max(worst, mesh.Now - cutAt);
         }
         output.WriteLine(
-            $"gone around {worst / 1_000.0:0} ms after the cut at the latest, in 200 random states of up to three cuts"
+            $"Traffic was rerouted within {worst / 1_000.0:0} ms in 200 random scenarios with up to three link failures"
         );
         Assert.True(worst <= RouterMesh.Settings.HearingWindowUs + 20_000, $"{worst} µs");
     }
@@ -104,18 +105,20 @@ public sealed class RouterTests(ITestOutputHelper output)
         mesh.Cut(0, 3);
         mesh.Run(1_000_000);
         Assert.Equal([0, 1, 3], mesh.Follow(0, 3)!);
-        mesh.Set(1, 3, false); // one way: 3 still reaches 1
+        mesh.Set(1, 3, false); // The link fails in one direction only, so node 3 can still send to node 1.
         var cutAt = mesh.Now;
         mesh.Run(1_000_000, until: () => mesh.Follow(0, 3) is not null);
         Assert.Equal([0, 2, 3], mesh.Follow(0, 3)!);
         Assert.InRange(mesh.Now - cutAt, 1, RouterMesh.Settings.HearingWindowUs + 20_000);
-        Assert.Equal([3, 1, 0], mesh.Follow(3, 0)!); // the other direction works and stays
+        // The route in the opposite direction still works and is unchanged.
+        Assert.Equal([3, 1, 0], mesh.Follow(3, 0)!);
     }
 
     [Theory]
     [InlineData(20_000)]
     [InlineData(400_000)]
-    [InlineData(700_000)] // silence counts 200 ms late, so it seems to work for 900 ms: less than hold-down
+    // A failure is detected 200 ms late, so the link appears up for 900 ms, which is less than the hold-down time.
+    [InlineData(700_000)]
     public void A_flapping_link_does_not_make_routes_flap(long period)
     {
         var mesh = new RouterMesh(4);
@@ -128,7 +131,7 @@ public sealed class RouterTests(ITestOutputHelper output)
             mesh.Set(3, 0, true);
             mesh.Run(period);
         }
-        // To the relay once in each direction; in the shortest case never.
+        // The route switches to a relay at most once per direction. With the shortest period it never switches.
         Assert.True(mesh.Changes.Count <= 2, string.Join("\n", mesh.Changes));
         mesh.Run(2 * RouterMesh.Settings.HoldDownUs);
         Assert.All(mesh.Pairs, p => Assert.Equal(RoutePath.Direct, mesh.Routers[p.From].Table.Routes[p.To]));
@@ -139,8 +142,10 @@ public sealed class RouterTests(ITestOutputHelper output)
     {
         var mesh = new RouterMesh(5) { Loss = 0.2 };
         mesh.Run(60_000_000);
-        output.WriteLine($"{mesh.Changes.Count} changes in a minute");
-        Assert.InRange(mesh.Changes.Count, 0, 100); // four in a row: once in 600 probes, of 14,400; each is taken back
+        output.WriteLine($"{mesh.Changes.Count} route changes in one minute");
+        // A link times out after four consecutive losses, which happens about once per 600 of the 14,400 probes. Each resulting
+        // route change is later reverted.
+        Assert.InRange(mesh.Changes.Count, 0, 100);
         Assert.Null(mesh.Wrong());
     }
 
@@ -158,11 +163,12 @@ public sealed class RouterTests(ITestOutputHelper output)
         var idle = mesh.Probes;
         mesh.Run(10_000_000);
         idle = mesh.Probes - idle;
-        output.WriteLine($"{busy} probes in ten seconds with work, {idle} without");
+        output.WriteLine($"Link probes in ten seconds: {busy} when busy, {idle} when idle");
         Assert.InRange(idle, busy / 5, busy * 2 / 7);
         Assert.Empty(mesh.Changes);
         Assert.Null(mesh.Wrong());
-        // A cut is found as many probes later; with work again, as soon as ever.
+        // Idle members detect a link failure after the same number of probes, which takes four times as long. Busy members return
+        // to the normal detection time.
         mesh.Loss = 0;
         mesh.Cut(0, 3);
         var cutAt = mesh.Now;
@@ -217,9 +223,11 @@ public sealed class RouterTests(ITestOutputHelper output)
         Assert.True(router.Table.Hears(1));
         router.OnTimer(300_000);
         Assert.False(router.Table.Hears(1));
-        Assert.True(router.OnProbe(1, probe, 300_000)); // a copy, much later
+        // The same probe is replayed much later and must not mark the link as up.
+        Assert.True(router.OnProbe(1, probe, 300_000));
         Assert.False(router.Table.Hears(1));
-        Assert.False(router.OnProbe(2, probe, 300_000)); // another's
+        // The probe was created by member 1, so it is rejected when it arrives from member 2.
+        Assert.False(router.OnProbe(2, probe, 300_000));
         var random = new Random(9);
         for (var i = 0; i < 20_000; i++)
         {
@@ -243,19 +251,19 @@ public sealed class RouterTests(ITestOutputHelper output)
         links.Refresh(1_000_000, false);
         Assert.False(links.IsKnown(1));
         Assert.False(links.Take(1, new LinkReport(8, 1, 0b0001, 1_000_000), 1_000_000));
-        Assert.False(links.Take(1, new LinkReport(7, 9, 0b0001, 2_000), 1_000_000)); // too old
+        Assert.False(links.Take(1, new LinkReport(7, 9, 0b0001, 2_000), 1_000_000)); // The link report has expired.
         Assert.True(links.Take(1, new LinkReport(7, 9, 0b0001, 1_000_000), 1_000_000));
     }
 
     [Theory]
-    [InlineData(1, -1, 0, 3, false)] // from a stranger
-    [InlineData(1, 0, -1, 3, false)] // for a stranger
-    [InlineData(1, 0, 0, -1, false)] // to a stranger
-    [InlineData(1, 0, 1, 3, false)] // our own, come back
-    [InlineData(2, 0, 0, 3, false)] // back to where it came from
-    [InlineData(3, 0, 0, 3, false)] // by ourselves once more
-    [InlineData(9, 0, 0, 3, false)] // by nobody
-    [InlineData(0, 0, 0, 3, false)] // it is not for us, and no way is left
+    [InlineData(1, -1, 0, 3, false)] // The datagram was received from a non-member.
+    [InlineData(1, 0, -1, 3, false)] // The origin is not a member.
+    [InlineData(1, 0, 0, -1, false)] // The destination is not a member.
+    [InlineData(1, 0, 1, 3, false)] // The datagram originated at the relay itself.
+    [InlineData(2, 0, 0, 3, false)] // The next hop is the member that the datagram came from.
+    [InlineData(3, 0, 0, 3, false)] // The next hop is the relay itself.
+    [InlineData(9, 0, 0, 3, false)] // The next hop is not a member.
+    [InlineData(0, 0, 0, 3, false)] // The datagram is addressed to another member, but has no hops left.
     [InlineData(1, 0, 0, 3, true)]
     [InlineData(4, 0, 0, 3, true)]
     [InlineData(1, 2, 0, 3, true)]
@@ -275,7 +283,7 @@ public sealed class RouterTests(ITestOutputHelper output)
             Enumerable
                 .Range(0, 1_000)
                 .Count(_ => rule.Judge(DatagramKind.Data, 1, 0, 0, 3, 4, 1_000, now) == RelayVerdict.Forward);
-        Assert.Equal(100, Passed(0)); // a tenth of a second's worth at once
+        Assert.Equal(100, Passed(0)); // The allowed burst is 100 ms of the configured rate.
         Assert.Equal(0, Passed(500));
         Assert.InRange(Passed(50_000), 49, 50);
         Assert.Equal(100, Passed(10_000_000));
@@ -294,7 +302,8 @@ public sealed class RouterTests(ITestOutputHelper output)
         Assert.Null(Members.Of(["a:1"], "b:2"));
     }
 
-    // A node serves with a quorum of votes at members that its datagrams reach and whose datagrams reach it.
+    // A node can serve requests if the node and the members that it can exchange datagrams with in both directions hold a quorum
+    // of votes.
     private static bool Serves(RouterMesh mesh, int node) =>
         Votes[node]
             + Enumerable

@@ -1,4 +1,5 @@
-// SecondPathTests.cs - what a session does by itself when its route is cut and another path is not, on virtual time.
+// Tests, in virtual time, how a session fails over to the secondary path without help from the router when its primary path
+// fails.
 using Firecloud.Tests.Transport.Sessions;
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Datagrams;
@@ -31,9 +32,10 @@ public sealed class SecondPathTests
     {
         _a.RouteWorks = false;
         var first = _a.Write(Patience);
-        Assert.InRange(first, 2 * Delay, 100_000); // a probe time-out: 10 to 100 ms
-        Run(5_000, () => false); // until its acknowledgement is there
-        // Without the move each of them would wait for a probe time-out of its own, 10 ms at least.
+        // The first message waits for one probe timeout, which is 10 to 100 ms.
+        Assert.InRange(first, 2 * Delay, 100_000);
+        Run(5_000, () => false); // Wait for the acknowledgement of the first message.
+        // Without the failover, each of these messages would wait for its own probe timeout of at least 10 ms.
         for (var i = 0; i < 100; i++)
             Assert.InRange(_a.Write(Patience), Delay, 2 * Delay);
         Assert.Equal(SentWay.Second, _a.LastWay);
@@ -45,7 +47,7 @@ public sealed class SecondPathTests
         _a.RouteWorks = false;
         _a.Write(Patience);
         _a.RouteWorks = true;
-        Run(400_000, () => false); // longer than what moved data stays away
+        Run(400_000, () => false); // Wait until the fallback to the secondary path has expired.
         _a.Write(Patience);
         Assert.Equal(SentWay.Route, _a.LastWay);
     }
@@ -53,7 +55,7 @@ public sealed class SecondPathTests
     [Fact]
     public void A_peer_that_is_only_slow_moves_nothing()
     {
-        // Both ways carry everything, late: what went by the route is acknowledged too.
+        // Both paths deliver every packet with a delay, so the packets on the primary path are acknowledged too.
         _b.ExtraDelay = 60_000;
         for (var i = 0; i < 5; i++)
             _a.Write(Patience);
@@ -99,7 +101,7 @@ public sealed class SecondPathTests
 
         public long ExtraDelay { get; set; }
 
-        /// <summary>How the last datagram with a message went.</summary>
+        /// <summary>Gets the path selection of the most recent datagram that contained a message.</summary>
         public SentWay LastWay { get; private set; }
 
         private End Peer => this == _test._a ? _test._b : _test._a;
@@ -107,17 +109,17 @@ public sealed class SecondPathTests
         public void Open()
         {
             _association = _session.Open(_test._now)!;
-            Assert.True(_test.Run(Patience, () => _association.State == AssociationState.Open), "not opened");
+            Assert.True(_test.Run(Patience, () => _association.State == AssociationState.Open), "The association did not open in time.");
         }
 
-        /// <summary>Writes a message and waits until the peer has it.</summary>
-        /// <returns>How long that took, microseconds.</returns>
+        /// <summary>Writes a message and waits until the peer receives it.</summary>
+        /// <returns>The delivery time, in microseconds.</returns>
         public long Write(long patience)
         {
             _written++;
             Assert.True(_association!.Sender.TryWrite(new byte[100]));
             var begin = _test._now;
-            Assert.True(_test.Run(patience, () => Peer._received == _written), $"message {_written} did not arrive");
+            Assert.True(_test.Run(patience, () => Peer._received == _written), $"Message {_written} did not arrive in time.");
             return _test._now - begin;
         }
 
@@ -150,7 +152,7 @@ public sealed class SecondPathTests
 
         public void OnNoAnswer() { }
 
-        public void OnBlackHole() => Assert.Fail("no datagram is large here");
+        public void OnBlackHole() => Assert.Fail("An MTU black hole was reported, although the test sends only small datagrams.");
 
         public void OnSuspicion(bool suspected) => Assert.Fail($"suspected: {suspected}");
 

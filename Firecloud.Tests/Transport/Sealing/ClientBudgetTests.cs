@@ -1,4 +1,4 @@
-// ClientBudgetTests.cs - a client that takes all it can get harms itself alone.
+// Tests that per-client resource limits prevent a greedy client from affecting other clients.
 using System.Net;
 using System.Net.Sockets;
 using Akka.Actor;
@@ -117,8 +117,8 @@ public class ClientBudgetTests
         Assert.Equal(StreamReceiver.MaxGaps, kept);
     }
 
-    // It asks for large answers and takes none. The node keeps them for it, up to the limit; then its session ends, and nobody
-    // else's.
+    // The client never acknowledges the large responses, so the node buffers them until the client-buffers limit is reached. The
+    // node then closes only the session of that client.
     [Fact]
     public async Task A_client_that_takes_no_answers_is_cut_off_and_others_are_served()
     {
@@ -134,7 +134,7 @@ public class ClientBudgetTests
         foreach (var client in new[] { greedy, neighbour, other })
             await ClientSecretTests.Served(client, node);
         await greedy.Fault(node, new LinkFault { DropIn = 1 });
-        // The answers of an actor of the node, as fast as it likes.
+        // An actor on the node sends responses without any flow control.
         var to = ((ExtendedActorSystem)node.System).Provider.ResolveActorRef($"{greedy.Address}/user/recorder");
         for (var i = 0; i < 100; i++)
             to.Tell(new Frame(new byte[200_000]));
@@ -144,9 +144,9 @@ public class ClientBudgetTests
                     l.Contains("client one at", StringComparison.Ordinal)
                     && l.Contains("client-buffers", StringComparison.Ordinal)
                 ),
-            "it is cut off"
+            "the node logs that it disconnected the greedy client"
         );
-        await UdpSystem.Until(() => node.Statistics().Result.ClientBytes < 1 << 20, "what it held is free");
+        await UdpSystem.Until(() => node.Statistics().Result.ClientBytes < 1 << 20, "the buffers of the greedy client are released");
         foreach (var client in new[] { neighbour, other })
         {
             await ClientSecretTests.Served(client, node);
@@ -184,7 +184,8 @@ public class ClientBudgetTests
         }
     }
 
-    // What it sends next would begin a session that no timer ends, nobody pays for and max-peers does not count.
+    // If the evicted handshake could complete, it would create a session that has no timer, is charged to no budget and is not
+    // counted by max-peers.
     [Fact]
     public async Task A_place_that_is_given_away_in_the_middle_of_a_handshake_is_gone()
     {

@@ -1,4 +1,4 @@
-// ClientSecretTests.cs - clients with secrets of their own: named, many, revoked; and what one can do to another.
+// Tests per-client secrets, including naming, key ID collisions, revocation and the isolation of clients from each other.
 using Akka.Actor;
 using Firecloud.Transport;
 using Firecloud.Transport.Datagrams;
@@ -23,19 +23,19 @@ public class ClientSecretTests(ITestOutputHelper output)
         await using var again = UdpSystem.Start(node.Address.Port!.Value, Node(("web", TestSecrets.New)));
         await Served(web, again);
         billing.At(again, "recorder").Tell(Message);
-        await UdpSystem.Until(() => again.Statistics().Result.WrongKey + again.Statistics().Result.Forged > 3, "it is refused");
+        await UdpSystem.Until(() => again.Statistics().Result.WrongKey + again.Statistics().Result.Forged > 3, "the revoked client is rejected");
         Assert.DoesNotContain((await again.Statistics()).Peers, p => p.Client == "billing");
         Assert.Empty(again.Received);
     }
 
-    // A key id is one byte, so of 200 many have the same one.
+    // A key ID is a single byte, so many of the 200 clients share an ID.
     [Fact]
     public async Task Two_hundred_clients_with_few_key_ids_are_told_apart()
     {
         var clients = Enumerable.Range(0, 200).Select(i => (Name: $"client-{i}", Secret: Secrets.New())).ToArray();
         var ring = new KeyRing([TestSecrets.Members], clients);
         var crowded = ring.Clients.Where(c => ring.WithId(c.Keys[0].Id).Length > 1).ToArray();
-        output.WriteLine($"{crowded.Length} clients share a key id with another");
+        output.WriteLine($"{crowded.Length} clients share a key ID with another client");
         Assert.True(crowded.Length > 20);
         await using var node = UdpSystem.Start(hocon: Node(clients));
         var most = crowded.GroupBy(c => c.Keys[0].Id).MaxBy(g => g.Count())!;
@@ -48,8 +48,8 @@ public class ClientSecretTests(ITestOutputHelper output)
         Assert.Equal(0, (await node.Statistics()).InternalErrors);
     }
 
-    // With its own secret it seals packets for the other's session, and asks for a session in the other's place, from its very
-    // address.
+    // The attacker uses its own valid secret and the address of the victim. It first forges packets for the victim's session and
+    // then attempts a handshake to replace that session.
     [Fact]
     public async Task One_client_forges_nothing_of_another_and_does_not_take_its_place()
     {
@@ -72,7 +72,7 @@ public class ClientSecretTests(ITestOutputHelper output)
             }
         );
         await Served(victim, node);
-        await UdpSystem.Until(() => sent is not null, "a packet");
+        await UdpSystem.Until(() => sent is not null, "a data packet from the victim");
         Assert.True(DatagramHeader.TryParse(sent, out var header));
         var ring = SealTests.Ring(TestSecrets.New);
         using (var seal = SealTests.Session(ring, SealTests.NewAgreement()))
@@ -85,7 +85,7 @@ public class ClientSecretTests(ITestOutputHelper output)
                 await victim.Manage(new Inject(node.Address, forged));
             }
         }
-        await UdpSystem.Until(() => node.Statistics().Result.WrongKey >= 50, "all are refused");
+        await UdpSystem.Until(() => node.Statistics().Result.WrongKey >= 50, "all forged packets are rejected");
 
         var handshake = new HandshakeSeal(ring);
         ulong cookie = 0;
@@ -109,19 +109,20 @@ public class ClientSecretTests(ITestOutputHelper output)
         using var pair = new KeyPair();
         var hello = new Hello(77, 78, 0, 0, 65_536, $"{victim.Address}") { Key = pair.Public }.WithDigest();
         await victim.Manage(new Inject(node.Address, SecrecyTests.Datagram(handshake, DatagramKind.Hello, hello)));
-        await UdpSystem.Until(() => cookie != 0, "a cookie");
+        await UdpSystem.Until(() => cookie != 0, "a Retry with a cookie");
         await victim.Manage(
             new Inject(node.Address, SecrecyTests.Datagram(handshake, DatagramKind.Hello, hello with { Cookie = cookie }))
         );
         await UdpSystem.Until(
-            () => log.Lines.Any(l => l.Contains("proved only attacker's secret", StringComparison.Ordinal)),
-            "it is refused"
+            () => log.Lines.Any(l => l.Contains("(authenticated as: attacker)", StringComparison.Ordinal)),
+            "the node logs that it rejected the attacker's handshake"
         );
         await Served(victim, node);
         Assert.Equal((1, "victim"), ((await node.Peer(victim)).Sessions, (await node.Peer(victim)).Client));
     }
 
-    // It calls itself by another address than the one that it receives at: Akka would answer there, and take it for that one.
+    // The peer claims an Akka address that differs from its UDP source address. If the claim were accepted, Akka would treat the
+    // peer as the owner of that address and send responses there.
     [Theory]
     [InlineData(TestSecrets.Members)]
     [InlineData(TestSecrets.Old)]
@@ -150,12 +151,13 @@ public class ClientSecretTests(ITestOutputHelper output)
                     break;
                 var answer = (await liar.ReceiveAsync().WaitAsync(UdpSystem.Timeout)).Buffer;
                 Assert.Equal(DatagramError.None, DatagramHeader.TryRead(answer, handshake, out var header, out var payload));
-                Assert.Equal(DatagramKind.Retry, header.Kind); // never a HelloAck for the one before
+                // A HelloAck here would mean that the previous false address was accepted.
+                Assert.Equal(DatagramKind.Retry, header.Kind);
                 Assert.True(Hello.TryRead(payload, out var retry));
                 hello = hello with { Cookie = retry.Cookie };
             }
         }
-        await UdpSystem.Until(() => node.Statistics().Result.MessagesRefused >= 4, "all are refused");
+        await UdpSystem.Until(() => node.Statistics().Result.MessagesRefused >= 4, "all false addresses are rejected");
         Assert.Equal(1, (await node.Peer(other)).Sessions);
         Assert.Single((await node.Statistics()).Peers, p => p.Connected);
     }

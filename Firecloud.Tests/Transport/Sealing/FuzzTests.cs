@@ -1,4 +1,4 @@
-// FuzzTests.cs - feeds random and altered datagrams to every parser. No parser may throw or accept one.
+// Feeds random and altered datagrams to every parser. No parser may throw an exception or accept such a datagram.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Remoting;
 using Firecloud.Transport.Sealing;
@@ -63,7 +63,7 @@ public class FuzzTests(ITestOutputHelper output)
     {
         real.CopyTo(buffer, 0);
         var length = random.Next(8) == 0 ? random.Next(real.Length) : real.Length;
-        // Not the hops, which are not sealed.
+        // The mutation skips the first three bytes, because byte 2, the hops field, is not authenticated.
         var at = random.Next(3, real.Length);
         buffer[at] ^= (byte)random.Next(1, 256);
         return buffer.AsSpan(0, length);

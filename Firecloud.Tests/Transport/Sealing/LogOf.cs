@@ -1,4 +1,4 @@
-// LogOf.cs - keeps the warnings of one actor system.
+// Captures the warnings and errors that one actor system logs.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Akka.Event;
@@ -14,7 +14,7 @@ internal sealed class LogOf
 
     public IReadOnlyCollection<string> Lines => All[_name];
 
-    /// <summary>To be put into the system's configuration.</summary>
+    /// <summary>Gets the HOCON that installs the capturing logger. Add it to the configuration of the actor system.</summary>
     public string Config =>
         $"""
             akka.loggers = ["{typeof(Logger).FullName}, {typeof(Logger).Assembly.GetName().Name}"]

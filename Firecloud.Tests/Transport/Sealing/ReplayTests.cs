@@ -1,4 +1,4 @@
-// ReplayTests.cs - somebody on the way records all datagrams and sends them again, also in the name of the nodes themselves.
+// Tests replay attacks by an on-path attacker that records all datagrams and resends them with spoofed source addresses.
 using System.Collections.Concurrent;
 using Akka.Actor;
 using Firecloud.Transport;
@@ -25,9 +25,10 @@ public class ReplayTests(ITestOutputHelper output)
         await Record(a, b, fromA);
         await Record(b, a, fromB);
         await a.TalkWith(b);
-        await a.Manage(new RenewSession(b.Address)); // a goodbye, and a second session
+        // Renewing the session adds a Bye frame and a second handshake to the recording.
+        await a.Manage(new RenewSession(b.Address));
         await a.TalkWith(b);
-        await b.Crash(); // a Reset from the next life
+        await b.Crash(); // The restarted node responds to packets of the old session with a Reset.
         b = UdpSystem.Start(b.Address.Port!.Value, hocon);
         await Record(b, a, fromB);
         await a.TalkWith(b);
@@ -46,9 +47,10 @@ public class ReplayTests(ITestOutputHelper output)
         var (before, events) = (await Associations(a, b), await Watch(a, b));
         b.At(a, "recorder").Tell("before");
         a.At(b, "recorder").Tell("before");
-        await UdpSystem.Until(() => a.Received.Contains("before") && b.Received.Contains("before"), "messages before");
+        await UdpSystem.Until(() => a.Received.Contains("before") && b.Received.Contains("before"), "the messages sent before the replay");
         var (receivedByA, receivedByB) = (a.Received.Count, b.Received.Count);
-        // Only a seal tells the two directions of a session apart: without a secret, data that is sent back is a forgery.
+        // Only the encryption keys distinguish the two directions of a session. Without a secret, reflected data packets cannot
+        // be detected, so the test omits them.
         var sentBack = fromB.Where(d => isSealed || d[1] != (byte)DatagramKind.Data).ToArray();
         var random = new Random(11);
         foreach (var (sender, target, recorded) in new[] { (a, b, fromA.ToArray()), (b, a, fromB.ToArray()), (a, b, sentBack) })
@@ -67,13 +69,14 @@ public class ReplayTests(ITestOutputHelper output)
         var (ofA, ofB) = (await a.Statistics(), await b.Statistics());
         Assert.Equal((0, 0), (ofA.InternalErrors, ofB.InternalErrors));
         if (isSealed)
-            Assert.True(ofA.Replayed + ofB.Replayed > 10, $"{ofA.Replayed} and {ofB.Replayed} replayed");
+            Assert.True(ofA.Replayed + ofB.Replayed > 10, $"The nodes detected only {ofA.Replayed} and {ofB.Replayed} replayed packets.");
         output.WriteLine(
-            $"{fromA.Count + fromB.Count} recorded: {string.Join(", ", kinds)}; {ofB.Replayed} replayed, {ofB.UnknownSession} of no session"
+            $"Recorded {fromA.Count + fromB.Count} datagrams ({string.Join(", ", kinds)}). Node B rejected {ofB.Replayed} as replays and {ofB.UnknownSession} for an unknown session."
         );
     }
 
-    // The worst that a recording can hold: a Hello whose cookie is still good and which never arrived, of a life that is over.
+    // This is the worst case for a replay. The Hello comes from a process that has since crashed, was never delivered, and still
+    // has a valid cookie.
     [Fact]
     public async Task A_Hello_with_a_good_cookie_that_never_arrived_does_not_end_the_next_session()
     {
@@ -81,7 +84,8 @@ public class ReplayTests(ITestOutputHelper output)
         var hellos = new ConcurrentQueue<byte[]>();
         await using var b = UdpSystem.Start(hocon: hocon);
         var a = UdpSystem.Start(hocon: hocon);
-        // The first one asks for a cookie, all others have it.
+        // Only the first Hello, which obtains the cookie, is delivered. The later Hellos contain the cookie and are recorded but
+        // dropped.
         await a.Fault(
             b,
             new LinkFault
@@ -114,7 +118,7 @@ public class ReplayTests(ITestOutputHelper output)
         );
         foreach (var hello in hellos)
             await again.Manage(new Inject(b.Address, hello));
-        await UdpSystem.Until(() => answers.Any(d => d[1] == (byte)DatagramKind.HelloAck), "the cookie was good");
+        await UdpSystem.Until(() => answers.Any(d => d[1] == (byte)DatagramKind.HelloAck), "a HelloAck that shows the cookie is still valid");
         await again.TalkWith(b);
         await b.TalkWith(again);
         Assert.Empty(events);
@@ -124,7 +128,7 @@ public class ReplayTests(ITestOutputHelper output)
     [Fact]
     public async Task A_Reset_counts_only_for_a_packet_that_nobody_answered()
     {
-        // Without a secret anybody can make one, but not without knowing what is under way.
+        // Without a secret, an attacker can forge a Reset, but must know the number of a packet that is in flight.
         await using var a = UdpSystem.Start();
         await using var b = UdpSystem.Start();
         var sent = new ConcurrentQueue<byte[]>();
@@ -135,7 +139,7 @@ public class ReplayTests(ITestOutputHelper output)
         Assert.True(DatagramHeader.TryParse(data, out var header));
         foreach (var number in (long[])[0, header.Number, header.Number + 100_000])
         {
-            await UdpSystem.Until(() => a.Peer(b).Result.BytesInFlight == 0, "all is answered");
+            await UdpSystem.Until(() => a.Peer(b).Result.BytesInFlight == 0, "all packets are acknowledged");
             var reset = new byte[28];
             (header with { Kind = DatagramKind.Reset, Number = number }).Write(reset);
             ChecksumSeal.Instance.Close(reset);

@@ -1,5 +1,5 @@
-// ResetTests.cs - somebody without any secret sees all datagrams and sends them, in anybody's name, to whom he likes: resets,
-// which nodes seal about sessions that are not theirs, and handshakes that reach another node than the one they are for.
+// Tests attacks by an on-path attacker that has no secret but can redirect datagrams and spoof source addresses. The attacker
+// makes a third node send authentic Resets for a session, or redirects a handshake to the wrong node.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
@@ -16,7 +16,8 @@ public class ResetTests(ITestOutputHelper output)
     private static readonly TimeSpan Patience = UdpSystem.Timeout;
     private static readonly string Sealed = SealedSystemTests.Members(TestSecrets.Members);
 
-    // A's packets to B are sent to C in A's name; C seals a Reset to A about A's session with B.
+    // The attacker copies the packets from A to B and sends them to C. C responds with an authentic Reset that refers to the
+    // session between A and B.
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
@@ -29,7 +30,7 @@ public class ResetTests(ITestOutputHelper output)
         await a.TalkWith(b);
         await a.TalkWith(c);
         var (resets, ended) = (new ConcurrentQueue<byte[]>(), await UnreachableTo(a));
-        // It comes from B's address, as somebody who forges it sends it.
+        // The attacker delivers the Reset from C to A with the source address of B.
         await c.Fault(
             a,
             new LinkFault
@@ -44,7 +45,7 @@ public class ResetTests(ITestOutputHelper output)
                 },
             }
         );
-        // B answers late, so that what A sent is not acknowledged yet when the Reset comes.
+        // Delay the acknowledgements from B, so that the packets from A are still in flight when the Reset arrives.
         await b.Fault(a, new LinkFault { Delay = TimeSpan.FromMilliseconds(20) });
         await a.Fault(
             b,
@@ -69,17 +70,18 @@ public class ResetTests(ITestOutputHelper output)
         Assert.Equal(Enumerable.Range(0, 2_000).Cast<object>(), b.Received);
         Assert.Empty(ended);
         Assert.Equal((1, 1), ((await a.Peer(b)).Sessions, (await b.Peer(a)).Sessions));
-        output.WriteLine($"{resets.Count} authentic resets");
+        output.WriteLine($"C sent {resets.Count} authentic Resets");
     }
 
-    // The peer itself was started again: its word is asked for, and ends the session at once.
+    // A Reset makes the node verify the session with a new handshake. The response of the restarted peer then closes the old
+    // session immediately.
     [Theory]
     [InlineData(true)]
     [InlineData(false)]
     public async Task A_peer_that_started_again_is_noticed_by_its_own_answer(bool isSealed)
     {
         var hocon = isSealed ? Sealed : "";
-        // Only A asks, so nothing but the answer to its packets tells.
+        // Only A sends requests, so A can detect the restart only from the responses to its own packets.
         await using var a = UdpSystem.Start(hocon: hocon);
         var b = UdpSystem.Start(hocon: hocon);
         await a.TalkWith(b);
@@ -87,10 +89,10 @@ public class ResetTests(ITestOutputHelper output)
         await using var again = UdpSystem.Start(b.Address.Port!.Value, hocon);
         var took = await a.AskUntilAnswered(again, Patience);
         Assert.Equal(2, (await a.Peer(again)).Sessions);
-        output.WriteLine($"{took.TotalMilliseconds:0} ms");
+        output.WriteLine($"The restarted peer responded after {took.TotalMilliseconds:0} ms");
     }
 
-    // The same boot, but the session is gone: its goodbye was lost.
+    // The peer keeps its boot ID, but has closed the session, and its Bye frame was lost.
     [Fact]
     public async Task A_session_that_the_peer_ended_without_being_heard_ends_here_too()
     {
@@ -101,14 +103,14 @@ public class ResetTests(ITestOutputHelper output)
         await b.Fault(a, new LinkFault { DropIn = 1 });
         await b.Manage(new RenewSession(a.Address));
         await a.Fault(b, null);
-        // B's own question does not arrive: only its answer to A's can tell.
+        // Drop the Hellos from B, so that A can detect the closed session only from the responses to its own packets.
         await b.Fault(a, new LinkFault { Tap = d => d[1] != (byte)DatagramKind.Hello });
         await a.AskUntilAnswered(b, Patience);
         Assert.True((await a.Peer(b)).Sessions >= 2);
     }
 
-    // B is down; what A asks it is sent on to C in A's name, and C's answers come back in B's. By its address, or by a name that
-    // nobody here can look up, C is not the one that was asked.
+    // B is down. The attacker forwards the Hellos from A to C and returns the responses with the source address of B. A must
+    // detect that C is not the intended peer, whether C identifies itself by IP address or by host name.
     [Theory]
     [InlineData("127.0.0.1")]
     [InlineData("localhost")]
@@ -121,7 +123,7 @@ public class ResetTests(ITestOutputHelper output)
         using var middle = new UdpClient(new IPEndPoint(IPAddress.Parse("127.0.0.2"), port));
         var answers = new ConcurrentQueue<byte[]>();
         var ended = await UnreachableTo(a, c);
-        // C's handshake answers to A are taken on their way and come from the middle's address instead.
+        // The attacker intercepts the handshake responses from C and resends them to A from its own address.
         await c.Fault(
             a,
             new LinkFault
@@ -146,12 +148,12 @@ public class ResetTests(ITestOutputHelper output)
             }
             catch (OperationCanceledException)
             {
-                // The test is over.
+                // Cancellation stops the forwarding loop at the end of the test.
             }
         });
         var target = new Address("akka.udp", "test", "127.0.0.2", port);
         a.System.ActorSelection($"{target}/user/echo").Tell("hi");
-        await UdpSystem.Until(() => answers.Any(d => d[1] == (byte)DatagramKind.HelloAck), "C agrees to what was not for it");
+        await UdpSystem.Until(() => answers.Any(d => d[1] == (byte)DatagramKind.HelloAck), "C responds to the redirected Hello");
         await a.TalkWith(c);
         Assert.Empty(ended);
         Assert.Equal((1, 1), ((await a.Peer(c)).Sessions, (await c.Peer(a)).Sessions));

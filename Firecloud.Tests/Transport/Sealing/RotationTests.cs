@@ -1,4 +1,4 @@
-// RotationTests.cs - relays in the middle of a change of secrets: members on real sockets that don't have the same ones.
+// Tests relaying during a secret rotation, when members on real sockets have different sets of secrets.
 using Firecloud.Transport;
 using Xunit;
 using Xunit.Abstractions;
@@ -11,7 +11,8 @@ public class RotationTests(ITestOutputHelper output)
     private const string New = TestSecrets.New;
     private static readonly TimeSpan Patience = UdpSystem.Timeout;
 
-    // Two that changed theirs can't reach each other but by way of the third, which has not, or has nothing else any more.
+    // Two nodes have both secrets and can reach each other only through a relay. The relay has only the old secret or only the
+    // new secret.
     [Theory]
     [InlineData(New + "," + Old, Old)]
     [InlineData(Old + "," + New, New)]
@@ -26,14 +27,14 @@ public class RotationTests(ITestOutputHelper output)
             await from.AskUntilAnswered(to, Patience);
         await a.Fault(c, LinkFault.Cut);
         await c.Fault(a, LinkFault.Cut);
-        await UdpSystem.Until(() => RelaysOf(a, c) == names[1] && RelaysOf(c, a) == names[1], "routes by the relay");
-        output.WriteLine($"{await a.AskUntilAnswered(c, Patience)} and {await c.AskUntilAnswered(a, Patience)}");
-        // Every probe of those it has a session with can be read.
+        await UdpSystem.Until(() => RelaysOf(a, c) == names[1] && RelaysOf(c, a) == names[1], "both routes use the relay");
+        output.WriteLine($"Response times through the relay: {await a.AskUntilAnswered(c, Patience)} and {await c.AskUntilAnswered(a, Patience)}");
+        // The relay must be able to decrypt every link probe from the members that it has a session with.
         var before = (await b.Statistics()).WrongKey;
         var probes = (await b.Statistics()).DatagramsIn;
         await UdpSystem.Until(
             () => b.Statistics().Result.DatagramsIn > probes + 100,
-            "a hundred more datagrams, of which many are probes"
+            "the relay receives 100 more datagrams, including link probes"
         );
         Assert.Equal(before, (await b.Statistics()).WrongKey);
         Assert.Equal((0, 0), ((await a.Statistics()).InternalErrors, (await b.Statistics()).InternalErrors));

@@ -1,4 +1,5 @@
-// SealCosts.cs - what a seal costs per datagram, printed and not asserted: the numbers of a busy machine prove nothing.
+// Measures the time to seal and open a datagram. The timings are printed but not asserted, because they are unreliable on a busy
+// machine.
 using System.Diagnostics;
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
@@ -51,7 +52,7 @@ public class SealCosts(ITestOutputHelper output)
             DatagramHeader.Direct(DatagramKind.Data, 1, i).Write(datagram);
             sender.Close(datagram);
             if (receiver.Open(datagram) != DatagramError.None)
-                throw new InvalidOperationException("It did not open.");
+                throw new InvalidOperationException("The receiver failed to open a valid datagram.");
         }
         return Stopwatch.GetElapsedTime(begin).TotalNanoseconds / count;
     }

@@ -1,4 +1,4 @@
-// SealTests.cs - keys, seals and the replay window, each by itself.
+// Unit tests for key derivation, datagram encryption and the replay window.
 using System.Text;
 using Akka.Configuration;
 using Firecloud.Transport.Datagrams;
@@ -12,7 +12,8 @@ public class SealTests
     private const string Old = TestSecrets.Old;
     private const string New = TestSecrets.New;
 
-    // Cases 1 of RFC 5869 (appendix A) and 16 of the GCM specification (McGrew, Viega): so that the slow versions are right.
+    // Validates the reference implementations against test case 1 of RFC 5869 (appendix A) and test case 16 of the GCM
+    // specification (McGrew and Viega).
     [Fact]
     public void The_slow_versions_give_the_published_results()
     {
@@ -67,7 +68,7 @@ public class SealTests
         var (text, tag) = SlowCrypto.Gcm(key, [0, 0, 0, 0, .. BitConverter.GetBytes(number)], header, datagram[24..^16]);
         Assert.Equal([.. sent[..24], .. text, .. tag], sent);
         Assert.Equal(DatagramError.None, receiver.Open(sent.ToArray()));
-        // Who was told another thing in the handshake has another key.
+        // A peer that saw a different handshake digest or shared secret derives a different key.
         foreach (
             var other in (Agreement[])
                 [
@@ -146,7 +147,8 @@ public class SealTests
             Assert.Equal(DatagramError.None, receiver.Open(sent[i].ToArray()));
         foreach (var i in order)
             Assert.Equal(DatagramError.Replayed, receiver.Open(sent[i].ToArray()));
-        // Far ahead, as after a cut in which the peer went on for months, and back: too old to tell.
+        // A packet number far ahead, as after a very long partition, is accepted. An older packet number then falls outside the
+        // replay window and is rejected.
         Assert.Equal(DatagramError.None, receiver.Open(Sealed(sender, Datagram(20, 900 * SessionSeal.PacketsPerKey))));
         Assert.Equal(DatagramError.Replayed, receiver.Open(Sealed(sender, Datagram(20, first - 1))));
     }
@@ -229,7 +231,7 @@ public class SealTests
         var first = Ring(Old).Members[0].Id;
         var same = Enumerable.Range(0, 10_000).Select(i => $"another secret {i:D5}").First(s => IdOf(s) == first);
         Assert.Contains(
-            "have the same key id by chance",
+            "have the same key ID (a 1 in 255 chance)",
             Assert.Throws<ConfigurationException>(() => Ring(Old, same)).Message,
             StringComparison.Ordinal
         );
@@ -280,7 +282,7 @@ public class SealTests
             DatagramHeader.Direct(DatagramKind.Data, 1, number++).Write(datagram);
             sender.Close(datagram);
             if (receiver.Open(datagram) != DatagramError.None)
-                throw new InvalidOperationException("It did not open.");
+                throw new InvalidOperationException("The receiver failed to open a valid datagram.");
         }
         Assert.Equal(0, Garbage.BytesOf(1_000, Once));
     }
@@ -303,7 +305,7 @@ public class SealTests
         var before = GC.GetAllocatedBytesForCurrentThread();
         for (var i = 0; i < 2_000; i++)
             Once(i);
-        // What the runtime allocates once, when it compiles a busy loop anew, is not for a datagram.
+        // The tolerance covers one-time allocations by the runtime when it recompiles a hot loop.
         Assert.InRange(GC.GetAllocatedBytesForCurrentThread() - before, 0, 10_000);
     }
 

@@ -1,4 +1,5 @@
-// SealedSystemTests.cs - actor systems with secrets on real sockets: who gets in, how secrets are changed, what listens where.
+// Tests actor systems with secrets on real sockets, covering authentication, secret rotation, bind address restrictions and the
+// validation of secrets.
 using Akka.Configuration;
 using Firecloud.Transport;
 using Firecloud.Transport.Sealing;
@@ -41,7 +42,8 @@ public class SealedSystemTests
         Assert.Equal((0, 0, 0, 0), (statistics.WrongKey, statistics.Forged, statistics.Unsealed, statistics.InternalErrors));
     }
 
-    // Who has which secrets, in which order; whichever side begins.
+    // The arguments are the comma-separated secrets of each node, in configuration order. The test runs once with one node
+    // connecting and once with both connecting concurrently.
     [Theory]
     [InlineData(Old, New + "," + Old)]
     [InlineData(New + "," + Old, Old)]
@@ -74,8 +76,8 @@ public class SealedSystemTests
 
     [Theory]
     [InlineData(Old, New, "a secret that this node does not have")]
-    [InlineData(Old, "", "are not sealed and are refused")]
-    [InlineData("", New, "are sealed, but this node has no secret")]
+    [InlineData(Old, "", "are not encrypted, but this node requires a secret")]
+    [InlineData("", New, "are encrypted, but this node has no secret")]
     public async Task Other_secrets_and_none_get_no_session_and_are_told_apart_in_words(
         string first,
         string second,
@@ -95,8 +97,9 @@ public class SealedSystemTests
                 ),
             warning
         );
-        Assert.Single(log.Lines, l => l.Contains(warning, StringComparison.Ordinal)); // once in 10 s, not for every datagram
-        await UdpSystem.Until(() => a.Statistics().Result is { } s && s.WrongKey + s.Unsealed > 3, "several Hellos");
+        // The warning is logged at most once every 10 s, not for every datagram.
+        Assert.Single(log.Lines, l => l.Contains(warning, StringComparison.Ordinal));
+        await UdpSystem.Until(() => a.Statistics().Result is { } s && s.WrongKey + s.Unsealed > 3, "several Hellos are rejected");
         var statistics = await a.Statistics();
         Assert.All(statistics.Peers, p => Assert.False(p.Connected));
         Assert.All((await b.Statistics()).Peers, p => Assert.False(p.Connected));
@@ -121,16 +124,16 @@ public class SealedSystemTests
     [Theory]
     [InlineData(
         "secrets = [\"too short\"]",
-        "secrets[0] has 9 characters and does not stand for 32 random bytes. Make one with: firecloud new-secret"
+        "secrets[0] has 9 characters and does not encode 32 random bytes. Generate a secret with: firecloud new-secret"
     )]
     [InlineData("secrets = [\"" + Old + "\", \"shorty\"]", "secrets[1] has 6 characters")]
-    [InlineData("secrets = [\"a fine long secret of fifty letters and more than that\"]", "does not stand for 32 random bytes")]
-    [InlineData("secrets = [\"00112233445566778899aabbccddeeff\"]", "has 32 characters and does not stand for 32 random bytes")]
-    [InlineData("secrets = [\"00112233445566778899aabbccddeeff0011223344556677\"]", "does not stand for 32 random bytes")]
-    [InlineData("secrets = [\"1111111111111111111111111111111111111111111111111111111111111111\"]", "repeats itself")]
-    [InlineData("secrets = [\"file:/no/such/file\"]", "secrets[0]: the file /no/such/file can't be read")]
+    [InlineData("secrets = [\"a fine long secret of fifty letters and more than that\"]", "does not encode 32 random bytes")]
+    [InlineData("secrets = [\"00112233445566778899aabbccddeeff\"]", "has 32 characters and does not encode 32 random bytes")]
+    [InlineData("secrets = [\"00112233445566778899aabbccddeeff0011223344556677\"]", "does not encode 32 random bytes")]
+    [InlineData("secrets = [\"1111111111111111111111111111111111111111111111111111111111111111\"]", "is too repetitive to be random")]
+    [InlineData("secrets = [\"file:/no/such/file\"]", "secrets[0]: cannot read the file /no/such/file")]
     [InlineData("secrets = { fine = \"" + Old + "\" }", "secrets = {…}: expected a list")]
-    [InlineData("client-secrets = [\"" + Old + "\"]", "client-secrets is set and secrets is not")]
+    [InlineData("client-secrets = [\"" + Old + "\"]", "client-secrets is set, but secrets is empty")]
     [InlineData("secrets = [\"" + Old + "\", \"" + Old + "\"]", "are the same secret")]
     [InlineData(
         "secrets = [\"" + Old + "\"]\n client-secrets = [{ name = billing, secret = \"" + Old + "\" }]",
@@ -143,15 +146,15 @@ public class SealedSystemTests
     [InlineData("secrets = [\"" + Old + "\"]\n client-secrets = [{ name = billing }]", "client-secrets[0].secret is missing")]
     [InlineData(
         "secrets = [\"" + Old + "\"]\n client-secrets = [{ name = \"a b\", secret = \"" + New + "\" }]",
-        "client-secrets[0].name must be 1 to 64 letters"
+        "client-secrets[0].name must consist of 1 to 64 letters"
     )]
     [InlineData(
         "secrets = [\"" + Old + "\"]\n client-secrets = [{ name = members, secret = \"" + New + "\" }]",
-        "choose another name"
+        "is a reserved name. Choose another name"
     )]
     [InlineData(
         "secrets = [\"" + Old + "\"]\n client-secrets = [{ name = b, secret = \"" + New + "\", sercet = x }]",
-        "client-secrets[0].sercet is not known"
+        "client-secrets[0].sercet is not a known setting"
     )]
     [InlineData("allow-insecure = perhaps", "allow-insecure = perhaps: must be on or off")]
     public void Secrets_that_can_t_work_are_refused_without_being_said(string setting, string message)
@@ -180,7 +183,7 @@ public class SealedSystemTests
             Assert.Equal(KeyRing.ClientSecret(New), Secrets.ForClients($"file:{file}"));
             File.WriteAllText(file, string.Join('\n', Enumerable.Range(0, 9).Select(_ => Secrets.New())));
             var e = Assert.Throws<ConfigurationException>(() => new UdpSettings(config.GetConfig("akka.remote.firecloud-udp")));
-            Assert.Contains("has 9 secrets; at most 8 are allowed", e.Message, StringComparison.Ordinal);
+            Assert.Contains("has 9 secrets, but at most 8 are allowed", e.Message, StringComparison.Ordinal);
         }
         finally
         {

@@ -1,4 +1,4 @@
-// SecrecyTests.cs - what the secret alone opens, and what it does not: recordings, other clients' packets, other versions.
+// Tests the key exchange, forward secrecy, the integrity of the handshake and protocol version negotiation.
 using System.Collections.Concurrent;
 using System.Net;
 using System.Net.Sockets;
@@ -17,7 +17,7 @@ public class SecrecyTests
     private static readonly TimeSpan Patience = UdpSystem.Timeout;
     private static readonly string Sealed = SealedSystemTests.Members(TestSecrets.Members);
 
-    // RFC 7748, section 6.1.
+    // The test vectors come from RFC 7748, section 6.1.
     [Fact]
     public void A_pair_is_the_one_of_the_standard()
     {
@@ -44,7 +44,7 @@ public class SecrecyTests
                 iter: 2_000
             );
 
-    // RFC 7748, section 6.1.
+    // RFC 7748, section 6.1, describes the check for an all-zero shared secret, which a low-order public key produces.
     [Fact]
     public void Key_pairs_agree_and_a_key_that_gives_the_same_to_everybody_is_refused()
     {
@@ -104,11 +104,12 @@ public class SecrecyTests
             await a.Manage(new Inject(b.Address, altered));
         }
         await a.Manage(new Inject(b.Address, hello.AsMemory(0, hello.Length - 44)));
-        await UdpSystem.Until(() => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1, "all are refused");
+        await UdpSystem.Until(() => b.Statistics().Result.Forged == before.Forged + hello.Length - end + 1, "all altered Hellos are rejected");
         Assert.Equal(VersionRange.Supported.Max, UdpTransport.PeerOf(b.System, a.Address)!.Version);
     }
 
-    // In both directions: who asks, and who is asked, by somebody of a later version that does not speak this one any more.
+    // The peer supports only a later protocol version. The test covers a handshake that the peer initiates and one that the local
+    // node initiates.
     [Fact]
     public async Task A_later_version_is_refused_in_words_on_both_sides()
     {
@@ -132,12 +133,12 @@ public class SecrecyTests
                 log.Lines.Any(l =>
                     l.Contains(words, StringComparison.Ordinal) && l.Contains($":{port}", StringComparison.Ordinal)
                 ),
-            "it is in the log"
+            "the version mismatch is logged"
         );
         Assert.Equal(1, (await a.Statistics()).WrongVersion);
         Assert.DoesNotContain((await a.Statistics()).Peers, p => p.Connected);
 
-        // Asked itself, it answers with its version.
+        // Now the local node initiates the handshake, and the peer responds with its unsupported version.
         a.System.ActorSelection($"akka.udp://test@127.0.0.1:{port}/user/echo").Tell("hi");
         var asked = await later.ReceiveAsync().WaitAsync(Patience);
         while (asked.Buffer[1] != (byte)DatagramKind.Hello)
@@ -152,9 +153,9 @@ public class SecrecyTests
         await UdpSystem.Until(
             () =>
                 log.Lines.Any(l =>
-                    l.Contains("No association with", StringComparison.Ordinal) && l.Contains(words, StringComparison.Ordinal)
+                    l.Contains("Failed to associate with", StringComparison.Ordinal) && l.Contains(words, StringComparison.Ordinal)
                 ),
-            "the association's error says it"
+            "the association error reports the version mismatch"
         );
     }
 

@@ -1,5 +1,5 @@
-// SlowCrypto.cs - HKDF-SHA256 (RFC 5869) and AES-256-GCM (NIST SP 800-38D) written down once more, slowly, from HMAC and single
-// AES blocks, to compare with.
+// Unoptimized reference implementations of HKDF-SHA256 (RFC 5869) and AES-256-GCM (NIST SP 800-38D), built from HMAC and single
+// AES blocks. Tests compare the production code against them.
 using System.Buffers.Binary;
 using System.Security.Cryptography;
 
@@ -17,8 +17,8 @@ internal static class SlowCrypto
         return [.. all.Take(length)];
     }
 
-    /// <summary>Encrypts (or decrypts).</summary>
-    /// <returns>The text, and the tag over <paramref name="authenticated"/> and the encrypted text.</returns>
+    /// <summary>Encrypts the text with AES-256-GCM.</summary>
+    /// <returns>The ciphertext, and the authentication tag over <paramref name="authenticated"/> and the ciphertext.</returns>
     public static (byte[] Text, byte[] Tag) Gcm(byte[] key, byte[] nonce, byte[] authenticated, byte[] text)
     {
         using var aes = Aes.Create();
@@ -44,7 +44,7 @@ internal static class SlowCrypto
         return (encrypted, tag);
     }
 
-    // In GF(2^128), bit 0 first.
+    // Multiplies two elements of GF(2^128) in the bit order of GCM, where the most significant bit is the coefficient of x^0.
     private static UInt128 Multiply(UInt128 x, UInt128 y)
     {
         var product = UInt128.Zero;

@@ -1,4 +1,5 @@
-// LivenessTests.cs - when a silent peer is suspected, and when it counts as dead. Times in microseconds.
+// Tests when the failure detector suspects an unresponsive peer and when it declares the peer unreachable. All times are in
+// microseconds.
 using Firecloud.Transport.Congestion;
 using Firecloud.Transport.Sessions;
 using Xunit;
@@ -48,7 +49,8 @@ public class LivenessTests
     {
         var asked = Start + 200_000;
         _liveness.OnAsked(asked);
-        _liveness.OnAsked(asked + 30_000); // the first counts
+        // The timeout runs from the first unacknowledged packet, so this second packet does not extend it.
+        _liveness.OnAsked(asked + 30_000);
         Assert.Equal(asked + 50_000, _liveness.DeadlineUs);
         Assert.False(_liveness.HasDied(2, asked + 49_000));
         Assert.False(_liveness.HasDied(1, asked + 50_000));
@@ -81,14 +83,15 @@ public class LivenessTests
     public void One_long_wait_does_not_make_it_slow_unless_a_suspicion_was_wrong()
     {
         _liveness.OnAsked(Start);
-        _liveness.OnRoundTrip(owesMore: true, Start + 200_000); // nobody looked meanwhile
+        // The detector did not run during this delay, so the peer was never suspected.
+        _liveness.OnRoundTrip(owesMore: true, Start + 200_000);
         Assert.Equal(Start + 200_000 + 100_000, _liveness.DeadlineUs);
         _liveness.HasDied(2, Start + 300_000);
         Assert.True(_liveness.Suspected);
         _liveness.OnRoundTrip(owesMore: true, Start + 320_000);
         Assert.False(_liveness.Suspected);
         Assert.Equal(Start + 320_000 + 240_000, _liveness.DeadlineUs);
-        // Such a mistake is remembered, as long as the waits that led to it come back.
+        // After a false suspicion, the timeout stays extended as long as similar delays keep occurring.
         _liveness.OnRoundTrip(owesMore: true, Start + 440_000);
         Assert.Equal(Start + 440_000 + 240_000, _liveness.DeadlineUs);
         _liveness.OnRoundTrip(owesMore: false, Start + 441_000);
@@ -107,10 +110,10 @@ public class LivenessTests
         _liveness.OnAsked(Start);
         _liveness.OnRefused();
         Assert.Equal((true, true), (_liveness.Suspected, _liveness.Reachable));
-        _liveness.OnRoundTrip(owesMore: false, Start + 1_000); // it was started again
+        _liveness.OnRoundTrip(owesMore: false, Start + 1_000); // An acknowledgement shows that the peer is running.
         Assert.False(_liveness.Suspected);
         _liveness.OnAsked(Start + 2_000);
-        _liveness.OnRefused(); // it was alive: something else refuses
+        _liveness.OnRefused(); // The previous port-unreachable error was false, so the detector ignores this error.
         Assert.False(_liveness.Suspected);
     }
 

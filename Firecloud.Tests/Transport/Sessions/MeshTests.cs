@@ -1,5 +1,7 @@
-// MeshTests.cs - two sessions over a network in memory with virtual time: loss, reordering, duplicates, cuts, all from a seed.
-// Safety: each message exactly once, in order, with its boundaries. Liveness: once the network is whole, everything arrives.
+// Simulates two sessions over an in-memory network in virtual time, with seeded loss, reordering, duplication and partitions.
+//
+// The safety property is that each message arrives intact, at most once and in order. The liveness property is that every message
+// arrives after the network has healed.
 using Firecloud.Transport.Datagrams;
 using Firecloud.Transport.Sealing;
 using Firecloud.Transport.Sessions;
@@ -63,7 +65,8 @@ public class MeshTests
         Assert.False(mesh.B.Session.Reachable);
         var (sent, queued) = (mesh.Sent, mesh.A.Queued);
         mesh.Run(60_000_000, write: false);
-        Assert.InRange(mesh.Sent - sent, 60_000 / 100, 60_000 / 10); // at least each 100 ms and side, and not many more
+        // Each side sends a probe at least every 100 ms, but not much more often.
+        Assert.InRange(mesh.Sent - sent, 60_000 / 100, 60_000 / 10);
         Assert.True(mesh.A.Queued <= queued);
         mesh.Heal();
         mesh.Run(200_000, write: false);
@@ -93,7 +96,7 @@ public class MeshTests
         mesh.Run(150_000, write: true);
         Assert.True(mesh.A.Session is { Suspected: false, Reachable: true });
         Assert.Equal(1, mesh.A.Suspicions);
-        // It was wrong, so the next one takes longer; and after a while as long as the first.
+        // The first suspicion was false, so the next suspicion takes longer. The timeout later decays to its initial value.
         mesh.Cut(oneWay);
         mesh.Run(200_000, write: true);
         Assert.False(mesh.A.Session.Suspected);
@@ -112,7 +115,7 @@ public class MeshTests
     {
         var mesh = new Mesh(1, lossless: true);
         mesh.Run(10_000_000, write: false);
-        Assert.True(mesh.Sent < 10 * 10 * 5, $"{mesh.Sent} datagrams in 10 s");
+        Assert.True(mesh.Sent < 10 * 10 * 5, $"The idle sessions sent {mesh.Sent} datagrams in 10 s.");
         Assert.True(mesh.A.Session.Reachable && mesh.B.Session.Reachable);
     }
 
@@ -144,7 +147,8 @@ public class MeshTests
         private double _duplicate;
         private double _late;
         private bool _cutAB;
-        public bool Hears { get; set; } // other signs of life than round trips
+        // True if other traffic from the peer, such as link probes, shows that it is alive.
+        public bool Hears { get; set; }
         private bool _cutBA;
         private long _writeAt;
 
@@ -284,7 +288,7 @@ public class MeshTests
             if (error != DatagramError.None || !Session.Receive(header.Number, payload, _mesh.Now))
                 _mesh.Violation ??= $"{error} {header}";
             if (Session.Counters.Malformed > 0)
-                _mesh.Violation ??= "malformed frames";
+                _mesh.Violation ??= "A session received malformed frames.";
         }
 
         public IAssociationSink OnAccepted(Association association) => Add(association);
@@ -293,7 +297,8 @@ public class MeshTests
         {
             if (reachable)
                 return;
-            // What was not begun is dropped now; the rest must arrive.
+            // The session drops messages whose transmission has not started when the peer becomes unreachable. All other messages
+            // must still arrive.
             foreach (var association in _open)
             {
                 if (_written.TryGetValue(association.Id, out var list))
@@ -303,7 +308,7 @@ public class MeshTests
 
         public void OnNoAnswer() { }
 
-        public void OnBlackHole() => _mesh.Violation ??= "no datagram is larger than the base";
+        public void OnBlackHole() => _mesh.Violation ??= "An MTU black hole was reported, although no datagram exceeds the base MTU.";
 
         public void OnSuspicion(bool suspected) => Suspicions += suspected ? 1 : 0;
 
@@ -346,11 +351,11 @@ public class MeshTests
                 var expected = node.Peer._written.GetValueOrDefault(id)?.ElementAtOrDefault(Received);
                 if (text != expected)
                     node._mesh.Violation ??=
-                        $"association {id}, message {Received}: {text.Length} bytes, {expected?.Length} expected";
+                        $"Message {Received} of association {id} differs from the sent message. It has {text.Length} bytes, and {expected?.Length} were expected.";
                 Received++;
             }
 
-            public void Closed() => node._mesh.Violation ??= $"association {id} closed";
+            public void Closed() => node._mesh.Violation ??= $"Association {id} was closed unexpectedly.";
         }
     }
 }

@@ -1,4 +1,4 @@
-// StreamTests.cs - messages cut into frames, and put together again.
+// Tests the segmentation of messages into stream frames and their reassembly.
 using System.Buffers;
 using Firecloud.Transport.Sessions;
 using Xunit;
@@ -47,7 +47,7 @@ public class StreamTests
             while (pieces.Count > 0)
                 Deliver();
             Assert.Equal(messages.Select(Convert.ToHexString), completed.Select(m => Convert.ToHexString(m.Span)));
-            Assert.True(sender.IsFlushed && sender.QueuedBytes == 0, $"seed {seed}: {sender.QueuedBytes} B left");
+            Assert.True(sender.IsFlushed && sender.QueuedBytes == 0, $"Seed {seed}: the sender is not flushed and has {sender.QueuedBytes} bytes queued.");
 
             void Deliver()
             {
@@ -56,7 +56,7 @@ public class StreamTests
                 pieces.RemoveAt(at);
                 Assert.True(receiver.TryReceive(offset, data, completed));
                 sender.OnAcked(offset, data.Length);
-                // An array that was given back too early has somebody else's bytes now.
+                // Overwrite a pooled array, so that the test fails if the sender returned a buffer to the pool too early.
                 var given = ArrayPool<byte>.Shared.Rent(messages[random.Next(messages.Count)].Length);
                 given.AsSpan().Fill(0xEE);
                 ArrayPool<byte>.Shared.Return(given);
@@ -69,13 +69,15 @@ public class StreamTests
     {
         var receiver = new StreamReceiver(1_000, 500, new ReceiveSlab());
         Assert.True(receiver.TryReceive(900, new byte[100], []));
-        Assert.False(receiver.TryReceive(901, new byte[100], [])); // beyond the window
-        Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0x41, 0xF5], [])); // a message of 501 bytes
+        Assert.False(receiver.TryReceive(901, new byte[100], [])); // The data extends beyond the receive window.
+        // The length prefix announces 501 bytes, which exceeds the max message size.
+        Assert.False(new StreamReceiver(1_000, 500, new ReceiveSlab()).TryReceive(0, [0x41, 0xF5], []));
 
         var sender = new StreamSender(capBytes: 1_000, windowBytes: 100);
         Assert.True(sender.TryWrite(new byte[800]));
-        Assert.False(sender.TryWrite(new byte[800])); // above the cap
-        Assert.Equal(100, sender.Take(new byte[500], out _)); // the peer's window
+        // The second message would exceed the capacity of the send queue.
+        Assert.False(sender.TryWrite(new byte[800]));
+        Assert.Equal(100, sender.Take(new byte[500], out _)); // The segment is limited by the peer's receive window.
         Assert.False(sender.HasData);
         sender.OnAcked(0, 60);
         Assert.Equal(60, sender.Take(new byte[500], out var offset));
@@ -88,7 +90,8 @@ public class StreamTests
         var sender = new StreamSender(capBytes: 1 << 20, windowBytes: 1 << 20);
         foreach (var size in new[] { 10, 20, 3_000, 40, 50 })
             sender.TryWrite(new byte[size]);
-        Assert.Equal(100, sender.Take(new byte[100], out _)); // 11 + 21 + a part of the third
+        // The segment contains the first two messages (11 and 21 bytes with their length prefixes) and part of the third.
+        Assert.Equal(100, sender.Take(new byte[100], out _));
         Assert.Equal(2, sender.DropWaiting());
         Assert.Equal(11 + 21 + 3_002, sender.End);
         var fresh = new StreamSender(capBytes: 1 << 20, windowBytes: 1 << 20);

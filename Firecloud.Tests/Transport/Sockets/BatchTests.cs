@@ -1,4 +1,4 @@
-// BatchTests.cs - several datagrams per system call, on real sockets of this machine.
+// Tests sending and receiving several datagrams per system call, using real loopback sockets.
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Transport.Datagrams;
@@ -17,7 +17,7 @@ public sealed class BatchTests : IDisposable
 
     private SocketAddress Target => _receiver.Local.Serialize();
 
-    // Elsewhere there is nothing to test here, and the transport uses the calls for one datagram.
+    // Batched system calls are available only on 64-bit Linux. On other platforms, the transport uses one call per datagram.
     private static bool IsHere => OperatingSystem.IsLinux() && Environment.Is64BitProcess;
 
     public void Dispose()
@@ -55,7 +55,8 @@ public sealed class BatchTests : IDisposable
         if (!IsHere)
             return;
         var batch = new SendBatch();
-        Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagram + 1], Target)); // EMSGSIZE
+        // The oversized datagram fails with EMSGSIZE.
+        Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagram + 1], Target));
         Assert.True(batch.TryAdd("1"u8, Target));
         Assert.True(batch.TryAdd(new byte[DatagramHeader.MaxDatagram + 1], Target));
         Assert.True(batch.TryAdd("2"u8, Target));
@@ -120,7 +121,7 @@ public sealed class BatchTests : IDisposable
         thread.Start();
         waits.Wait();
         _receiver.Dispose();
-        Assert.True(thread.Join(TimeSpan.FromSeconds(20)), "still waiting for a datagram");
+        Assert.True(thread.Join(TimeSpan.FromSeconds(20)), "The receive call is still blocked after the socket was closed.");
     }
 
     private byte[] Take(ReceiveBatch batch, int index)

@@ -1,4 +1,4 @@
-// ClosedPortTests.cs - a port that nobody listens on is told from one that is only silent.
+// Tests that a closed UDP port is distinguished from an open port that does not respond.
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Transport.Sockets;
@@ -15,7 +15,7 @@ public class ClosedPortTests
         socket.Bind(new IPEndPoint(IPAddress.Loopback, 0));
         var address = socket.LocalEndPoint!.Serialize();
         Assert.False(await ClosedPort.IsRefusedAsync(address));
-        Assert.Equal(0, socket.Receive(new byte[10])); // the question is empty
+        Assert.Equal(0, socket.Receive(new byte[10])); // The port check sends an empty datagram.
         socket.Close();
         Assert.True(await ClosedPort.IsRefusedAsync(address));
     }

@@ -1,4 +1,4 @@
-// KernelDropsTests.cs - drops of one's own socket in the kernel's table.
+// Tests reading the drop counter of the local socket from the kernel's UDP socket table.
 using System.Net;
 using System.Net.Sockets;
 using Firecloud.Transport.Sockets;
@@ -24,8 +24,8 @@ public sealed class KernelDropsTests : IDisposable
     [InlineData("127.0.0.1", 40_000, 12)]
     [InlineData("127.0.0.2", 40_000, 13)]
     [InlineData("0.0.0.0", 40_001, 14)]
-    [InlineData("127.0.0.1", 40_001, -1)] // not in the table
-    [InlineData("127.0.0.1", 40_002, -1)] // a line that was cut
+    [InlineData("127.0.0.1", 40_001, -1)] // The socket is not in the table.
+    [InlineData("127.0.0.1", 40_002, -1)] // The line of the socket is truncated.
     public void The_line_of_the_own_socket_is_found(string address, int port, long drops)
     {
         File.WriteAllText(_file, Table);
@@ -36,7 +36,7 @@ public sealed class KernelDropsTests : IDisposable
     public void New_drops_are_told_once_and_not_too_often()
     {
         var drops = new KernelDrops(new IPEndPoint(IPAddress.Loopback, 40_000), _file);
-        Assert.Equal(0, drops.NewSince(1)); // nothing there yet: unknown
+        Assert.Equal(0, drops.NewSince(1)); // The table is still empty, so no drops are reported.
         File.WriteAllText(_file, Table);
         Assert.Equal(0, drops.NewSince(KernelDrops.LookEachUs));
         Assert.Equal(12, drops.NewSince(KernelDrops.LookEachUs + 1));

@@ -1,4 +1,4 @@
-// SleepingSchedulerTests.cs - Akka's timers as timers of .NET.
+// Tests the scheduler that implements Akka's timers with .NET timers.
 using Akka.Actor;
 using Akka.Configuration;
 using Akka.Event;
@@ -44,7 +44,8 @@ public sealed class SleepingSchedulerTests : IDisposable
             cancelable
         );
         await ended.Task.WaitAsync(Enough);
-        _scheduler.Dispose(); // would run what is left
+        // Dispose runs any job that is still scheduled, so a missed cancellation would increase the count.
+        _scheduler.Dispose();
         Assert.Equal(5, runs);
     }
 
@@ -53,7 +54,7 @@ public sealed class SleepingSchedulerTests : IDisposable
     {
         var (runs, others, enough) = (0, 0, new TaskCompletionSource());
         Jobs.ScheduleRepeatedly(TimeSpan.Zero, TimeSpan.FromMilliseconds(1), () =>
-            throw new InvalidOperationException($"planted {++runs}")
+            throw new InvalidOperationException($"Injected failure {++runs}.")
         );
         Jobs.ScheduleRepeatedly(TimeSpan.FromMilliseconds(20), TimeSpan.FromMilliseconds(1), () =>
         {
@@ -82,7 +83,7 @@ public sealed class SleepingSchedulerTests : IDisposable
     [Fact]
     public async Task Cancelling_while_jobs_run_ends_no_process()
     {
-        // A timer that is changed after its end throws, in a thread of the pool.
+        // Changing a disposed timer throws an exception on a thread pool thread, which would crash the process.
         var random = new Random(7);
         for (var i = 0; i < 2_000; i++)
         {

@@ -4,22 +4,24 @@ using Firecloud.Client;
 
 namespace Firecloud.Bench.Cluster;
 
-/// <summary>What a load came to.</summary>
-/// <param name="PerSecond">Puts done per second.</param>
-/// <param name="NotDone">Puts refused or unknown.</param>
-/// <param name="MedianMs">Median time of a put, milliseconds.</param>
-/// <param name="Tail">99th percentile, milliseconds.</param>
+/// <summary>The throughput and latency that a closed-loop run measured.</summary>
+/// <param name="PerSecond">The number of successful puts per second.</param>
+/// <param name="NotDone">The number of puts that were refused or whose outcome is unknown.</param>
+/// <param name="MedianMs">The median put latency, in milliseconds.</param>
+/// <param name="Tail">The 99th percentile of the put latency, in milliseconds.</param>
 internal readonly record struct LoadResult(double PerSecond, int NotDone, double MedianMs, double Tail);
 
-/// <summary>Callers that each put one value after the other.</summary>
+/// <summary>Generates a closed-loop load in which each caller sends its next put when the previous put completes.</summary>
 internal static class ClosedLoop
 {
-    /// <summary>Runs callers, spread over the clients, for a time.</summary>
-    /// <param name="clients">Clients of the library.</param>
-    /// <param name="callers">Puts under way at one time.</param>
-    /// <param name="keys">Different keys.</param>
-    /// <param name="size">Bytes of a value.</param>
-    /// <param name="time">How long; a fifth more before, to warm up, does not count.</param>
+    /// <summary>Runs concurrent callers for the given duration and measures their puts.</summary>
+    /// <param name="clients">The clients over which the callers are distributed.</param>
+    /// <param name="callers">The number of concurrent callers, each with one put in flight.</param>
+    /// <param name="keys">The number of distinct keys.</param>
+    /// <param name="size">The value size, in bytes.</param>
+    /// <param name="time">
+    /// The duration of the measurement. An unmeasured warm-up of one fifth of this duration runs first.
+    /// </param>
     public static async Task<LoadResult> RunAsync(
         IReadOnlyList<FirecloudClient> clients,
         int callers,

@@ -1,5 +1,5 @@
-// DurableBench.cs - what it costs that a put is on disk before it is answered: four nodes in memory, then four on
-// disk, then syncs alone, in every round anew.
+// Measures the cost of syncing a put to disk before responding. Each round measures four in-memory nodes, then four durable
+// nodes, and then disk syncs alone.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -19,11 +19,11 @@ internal static class DurableBench
     {
         var seconds = new Option<double>("--seconds")
         {
-            Description = "Time of each run, 1 to 600.",
+            Description = "Duration of each run in seconds (1 to 600).",
             DefaultValueFactory = _ => 3,
         };
         seconds.Within(1, 600);
-        var command = new Command("durable", "Puts of four nodes in memory and on disk, and the sync of one record, by turns.")
+        var command = new Command("durable", "Compare put latency on four in-memory nodes and four durable nodes with the latency of one disk sync.")
         {
             seconds,
         };
@@ -56,12 +56,12 @@ internal static class DurableBench
         {
             Directory.Delete(root, recursive: true);
         }
-        Say($"a sync {Median(one):f2} ms, beside three others {Median(four):f2} ms");
+        Say($"Sync latency: {Median(one):f2} ms for one store, {Median(four):f2} ms for four concurrent stores");
         foreach (var callers in Callers)
         {
             var sum = Median(four) + Median(memory[callers]);
             Say(
-                $"{callers, 3} callers: put in memory {Median(memory[callers]):f2} ms, on disk {Median(disk[callers]):f2} ms: {Median(disk[callers]) / sum:f2} of one such sync and memory, {sum:f2} ms"
+                $"{callers, 3} callers: put latency {Median(memory[callers]):f2} ms in memory, {Median(disk[callers]):f2} ms on disk; ratio {Median(disk[callers]) / sum:f2} to one concurrent sync plus one in-memory put ({sum:f2} ms)"
             );
         }
         return 0;
@@ -70,18 +70,18 @@ internal static class DurableBench
     private static async Task MeasureAsync(string what, string? folder, TimeSpan time, Dictionary<int, List<double>> medians)
     {
         await using var cluster = await InProcessServers.StartAsync(clients: 4, folder);
-        await ClosedLoop.RunAsync(cluster.Clients, 16, 10_000, 100, time); // to warm up
+        await ClosedLoop.RunAsync(cluster.Clients, 16, 10_000, 100, time); // Warm up the cluster before measuring.
         foreach (var callers in Callers)
         {
             var result = await ClosedLoop.RunAsync(cluster.Clients, callers, 10_000, 100, time);
             medians[callers].Add(result.MedianMs);
             Say(
-                $"{callers, 3} callers, {what, 6}: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f2} ms, 99 % {result.Tail:f2} ms, {result.NotDone} not done"
+                $"{callers, 3} callers, {what, 6}: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f2} ms, p99 {result.Tail:f2} ms, {result.NotDone} failed"
             );
         }
     }
 
-    // Median time of a sync of one record by stores that all sync at the same time, as the nodes of one machine do.
+    // Returns the median time in milliseconds to sync one record while all stores sync concurrently, as nodes on one machine do.
     private static async Task<double> SyncAsync(RocksRecordStore[] stores, TimeSpan time)
     {
         var end = Stopwatch.GetTimestamp() + (long)(time.TotalSeconds * Stopwatch.Frequency);

@@ -1,5 +1,7 @@
-// LaneBench.cs - the most that one lane can do, however many cores a machine has. The state machines and the codec of a client
-// and of four nodes run on this one thread, without sockets, sealing or disks; the time is counted by who spends it.
+// Measures the maximum throughput of a shard owner's single dispatcher thread, a limit that additional cores do not raise.
+//
+// The state machines and codecs of one client and four nodes run on one thread, without sockets, encryption or disks. The time of
+// the coordinator and of its local replica is measured separately.
 using System.CommandLine;
 using System.Diagnostics;
 using Akka.Configuration;
@@ -47,22 +49,22 @@ internal sealed class LaneBench
 
     public static Command Command()
     {
-        var command = new Command("lane", "The most that one thread of an owner can do, without network and disk.");
+        var command = new Command("lane", "Measure the maximum throughput of one shard owner thread, excluding network and disk.");
         command.SetAction(_ => Console.WriteLine(new LaneBench().Measure().ToText()));
         return command;
     }
 
     private Table Measure()
     {
-        var table = new Table("work", "coordinator, µs", "its own replica, µs", "both on one thread, per second");
+        var table = new Table("workload", "coordinator, µs", "local replica, µs", "both on one thread, ops/s");
         foreach (var operation in (Operation[])[Operation.Put(_data.Value(0)), Operation.Get])
         {
             foreach (var batch in (int[])[1, 16, 256])
             {
-                // The first half warms up.
+                // The first half of the runs is a warm-up and is discarded.
                 var runs = Enumerable.Range(0, 2 * Rounds).Select(_ => Measure(operation, batch)).ToArray()[Rounds..];
                 table.Add(
-                    $"{operation.Kind}, {batch} at a time",
+                    $"{operation.Kind}, batch size {batch}",
                     Spread.Of(runs.Select(r => r.OwnerMicros)).Shown,
                     Spread.Of(runs.Select(r => r.ReplicaMicros)).Shown,
                     Spread.Of(runs.Select(r => 1e6 / (r.OwnerMicros + r.ReplicaMicros))).Shown
@@ -110,7 +112,8 @@ internal sealed class LaneBench
 
     private void Ask(uint members, ReplicaRequest request)
     {
-        _codec.EncodeToSpan(request); // for its time
+        // The result is unused. The request is encoded only so that the encoding time is measured.
+        _codec.EncodeToSpan(request);
         for (var i = 0; i < _replicas.Length; i++)
         {
             if ((members >> i & 1) == 0)

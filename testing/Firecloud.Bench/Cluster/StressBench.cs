@@ -1,4 +1,4 @@
-// StressBench.cs - four nodes under what networks and clients do to them: datagrams lost, and more asked than can be carried.
+// Measures a four-node cluster under packet loss and under overload.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -7,14 +7,15 @@ namespace Firecloud.Bench.Cluster;
 
 internal static class StressBench
 {
-    private const int BigKeys = 500; // few, so that what is held in memory is little and what is queued shows
+    // The key count is small so that memory usage reflects queued requests rather than stored data.
+    private const int BigKeys = 500;
 
     private static readonly int[] Callers = [8, 16, 32, 64];
 
     public static Command LossCommand()
     {
         var seconds = Seconds();
-        var command = new Command("loss", "Puts with and without 5 % of the datagrams lost in each direction, by turns.")
+        var command = new Command("loss", "Compare put throughput with and without 5% packet loss in each direction.")
         {
             seconds,
         };
@@ -25,7 +26,7 @@ internal static class StressBench
     public static Command OverloadCommand()
     {
         var seconds = Seconds();
-        var command = new Command("overload", "Puts of 64 KiB: the most that is carried, then 256 callers at once.") { seconds };
+        var command = new Command("overload", "Find the peak throughput of 64 KiB puts, then overload the cluster with 256 concurrent callers.") { seconds };
         command.SetAction((parsed, _) => OverloadAsync(TimeSpan.FromSeconds(parsed.GetValue(seconds))));
         return command;
     }
@@ -34,7 +35,7 @@ internal static class StressBench
     {
         var seconds = new Option<double>("--seconds")
         {
-            Description = "Time of each run, 1 to 600.",
+            Description = "Duration of each run in seconds (1 to 600).",
             DefaultValueFactory = _ => 4,
         };
         seconds.Within(1, 600);
@@ -44,7 +45,8 @@ internal static class StressBench
     private static async Task<int> LossAsync(TimeSpan time)
     {
         await using var cluster = await InProcessServers.StartAsync(clients: 4);
-        await ClosedLoop.RunAsync(cluster.Clients, 64, 10_000, 100, time * 2); // to warm up
+        // Warm up the cluster before measuring.
+        await ClosedLoop.RunAsync(cluster.Clients, 64, 10_000, 100, time * 2);
         foreach (var callers in new[] { 1, 64 })
         {
             var (clean, lossy) = (new List<double>(), new List<double>());
@@ -56,12 +58,12 @@ internal static class StressBench
                     var result = await ClosedLoop.RunAsync(cluster.Clients, callers, 10_000, 100, time);
                     (share == 0 ? clean : lossy).Add(result.PerSecond);
                     Say(
-                        $"{callers, 3} callers, {share * 100, 2:0} % lost: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f1} ms, 99 % {result.Tail:f1} ms, {result.NotDone} not done"
+                        $"{callers, 3} callers, {share * 100, 2:0}% loss: {result.PerSecond, 8:n0} puts/s, median {result.MedianMs:f1} ms, p99 {result.Tail:f1} ms, {result.NotDone} failed"
                     );
                 }
             }
             Say(
-                $"{callers, 3} callers: with loss {lossy.Order().ElementAt(1) / clean.Order().ElementAt(1):f2} of without; {cluster.Unreachable} times taken for dead"
+                $"{callers, 3} callers: throughput with loss is {lossy.Order().ElementAt(1) / clean.Order().ElementAt(1):f2} of the lossless throughput; nodes were reported unreachable {cluster.Unreachable} times"
             );
         }
         return 0;
@@ -82,7 +84,7 @@ internal static class StressBench
         var after = await ClosedLoop.RunAsync(cluster.Clients, 16, BigKeys, 64 << 10, time);
         Show(16, after);
         Say(
-            $"256 callers carry {overloaded.PerSecond / peak:f2} of the peak; {cluster.Unreachable} times taken for dead; 16 callers afterwards {after.PerSecond / peak:f2}"
+            $"256 callers reached {overloaded.PerSecond / peak:f2} of the peak throughput; nodes were reported unreachable {cluster.Unreachable} times; 16 callers then reached {after.PerSecond / peak:f2} of the peak"
         );
         return 0;
     }
@@ -91,7 +93,7 @@ internal static class StressBench
     {
         using var process = Process.GetCurrentProcess();
         Say(
-            $"{callers, 3} callers: {result.PerSecond, 7:n0} puts/s, median {result.MedianMs:f1} ms, 99 % {result.Tail:f1} ms, {result.NotDone} not done, {process.WorkingSet64 >> 20} MiB"
+            $"{callers, 3} callers: {result.PerSecond, 7:n0} puts/s, median {result.MedianMs:f1} ms, p99 {result.Tail:f1} ms, {result.NotDone} failed, {process.WorkingSet64 >> 20} MiB"
         );
     }
 

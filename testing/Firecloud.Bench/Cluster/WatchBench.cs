@@ -10,7 +10,7 @@ using Command = System.CommandLine.Command;
 
 namespace Firecloud.Bench.Cluster;
 
-/// <summary>What watching keys costs, while they are written and while they are not.</summary>
+/// <summary>Measures the cost of watches, both under write load and while the cluster is idle.</summary>
 internal static class WatchBench
 {
     private static readonly TimeSpan IdleTime = TimeSpan.FromSeconds(60);
@@ -20,13 +20,13 @@ internal static class WatchBench
         var watchers = new Option<int>("--watchers") { DefaultValueFactory = _ => 1000 };
         var clients = new Option<int>("--clients")
         {
-            Description = "Clients that the watchers share.",
+            Description = "Number of clients that the watchers share.",
             DefaultValueFactory = _ => 8,
         };
-        var rate = new Option<int>("--rate") { Description = "Puts per second.", DefaultValueFactory = _ => 5000 };
-        var keys = new Option<int>("--keys") { Description = "Different keys.", DefaultValueFactory = _ => 100 };
+        var rate = new Option<int>("--rate") { Description = "Number of puts per second.", DefaultValueFactory = _ => 5000 };
+        var keys = new Option<int>("--keys") { Description = "Number of distinct keys.", DefaultValueFactory = _ => 100 };
         var seconds = new Option<int>("--seconds") { DefaultValueFactory = _ => 10 };
-        var command = new Command("watch", "Watchers of one prefix while its keys are written: processors, memory, delay.");
+        var command = new Command("watch", "Measure CPU usage, memory usage and event latency for watchers of one prefix under write load.");
         foreach (var option in (Option<int>[])[watchers, clients, rate, keys, seconds])
         {
             option.Within(1, option == clients ? 200 : 1_000_000);
@@ -49,7 +49,7 @@ internal static class WatchBench
         return 0;
     }
 
-    // Four nodes in memory, the writer and all watchers are in this process.
+    // The four in-memory nodes, the writer and all watchers run in this process.
     private static async Task UnderLoadAsync(int watchers, int clients, Writes writes)
     {
         await using var cluster = await InProcessServers.StartAsync(clients + 1);
@@ -57,12 +57,12 @@ internal static class WatchBench
         var table = new Table(
             "watchers",
             "puts per second",
-            "told per second, each",
-            "delay, ms: half, 99 %",
-            "processors, % of one",
+            "events per second per watcher",
+            "latency p50, p99 (ms)",
+            "CPU, % of one core",
             "memory, MB"
         );
-        await MeasureAsync(cluster.Clients[0], [], writes); // warms up
+        await MeasureAsync(cluster.Clients[0], [], writes); // Warm up the cluster before measuring.
         table.Add(await MeasureAsync(cluster.Clients[0], [], writes));
         var all = await BeginAsync([.. cluster.Clients.Skip(1)], watchers, stop.Token);
         table.Add(await MeasureAsync(cluster.Clients[0], all, writes));
@@ -70,23 +70,24 @@ internal static class WatchBench
         Console.WriteLine(table.ToMarkdown());
     }
 
-    // Two clusters of processes at one time, with equally many clients: an idle one's cost changes from minute to minute by more
-    // than watchers add.
+    // Runs a watched and an unwatched cluster concurrently, with the same number of clients. The control cluster is needed
+    // because idle CPU usage varies from minute to minute by more than the watchers add.
     private static async Task IdleAsync(int watchers, int clients)
     {
         using var folder = new WorkFolder();
         using var stop = new CancellationTokenSource();
         await using var watched = await FirecloudServers.StartAsync(folder.Sub("watched"), onDisk: false);
         await using var other = await FirecloudServers.StartAsync(folder.Sub("other"), onDisk: false);
-        var patient = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) }; // eight nodes compile at once
+        // The timeout is long because eight nodes are JIT-compiling concurrently.
+        var patient = new FirecloudClientOptions { ConnectTimeout = TimeSpan.FromSeconds(30) };
         var all = new FirecloudClient[2 * clients];
         for (var i = 0; i < all.Length; i++)
             all[i] = await FirecloudClient.ConnectAsync((i < clients ? watched : other).Addresses, patient);
-        var table = new Table("idle watchers", "their four nodes, % of one processor", "four other nodes", "difference");
+        var table = new Table("idle watchers", "watched cluster, % of one core", "control cluster", "difference");
         foreach (var count in (int[])[0, watchers])
         {
             await BeginAsync(all[..clients], count, stop.Token);
-            await Task.Delay(IdleTime / 4); // what came before dies down
+            await Task.Delay(IdleTime / 4); // Wait for the CPU usage caused by the setup to subside.
             var used = await Task.WhenAll(UsedAsync(watched), UsedAsync(other));
             table.Add(Spread.Text(count), Spread.Text(used[0]), Spread.Text(used[1]), Spread.Text(used[0] - used[1]));
         }
@@ -149,7 +150,8 @@ internal static class WatchBench
         public const long MostMicros = 60_000_000;
 
         private readonly TaskCompletionSource _began = new(TaskCreationOptions.RunContinuationsAsynchronously);
-        private readonly LongHistogram _delays = new(MostMicros, 2); // from before a put to its news
+        // The time from the start of a put to its watch event, in microseconds.
+        private readonly LongHistogram _delays = new(MostMicros, 2);
 
         public Watcher(FirecloudClient client, CancellationToken stop) => _ = WatchAsync(client, stop);
 
@@ -161,7 +163,7 @@ internal static class WatchBench
                 all.Add(_delays);
         }
 
-        // It ends by being cancelled.
+        // Records the latency of each watch event until the token is cancelled.
         private async Task WatchAsync(FirecloudClient client, CancellationToken stop)
         {
             await foreach (var told in client.WatchAsync("w/", new WatchOptions { OnlyChanges = true }, stop))

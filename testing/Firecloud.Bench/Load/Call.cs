@@ -1,46 +1,52 @@
 namespace Firecloud.Bench.Load;
 
-/// <summary>What a call does.</summary>
+/// <summary>The operation that a benchmark call performs.</summary>
 internal enum Kind : byte
 {
     Get,
     Put,
 
     /// <summary>
-    /// Sets the value of a key that is there if it is what the load put there, which it is: no call fails for another's sake.
+    /// A compare-and-set on an existing key. The load always writes the same value to a key, so concurrent calls never conflict.
     /// </summary>
     CompareAndSet,
 }
 
-/// <summary>Who is told that a call has ended.</summary>
+/// <summary>Receives the completion of benchmark calls.</summary>
 internal interface ICaller
 {
-    /// <summary>Called once for each call that was begun, on any thread; may begin the call anew.</summary>
-    /// <param name="call">The call.</param>
-    /// <param name="done">False: refused, unknown, or a wrong answer.</param>
+    /// <summary>
+    /// Called once for each started call, on any thread. The implementation may reuse the call object for another operation.
+    /// </summary>
+    /// <param name="call">The call that completed.</param>
+    /// <param name="done">
+    /// True if the call succeeded. False if the call was refused, had an unknown outcome or returned a wrong result.
+    /// </param>
     void Ended(Call call, bool done);
 }
 
-/// <summary>One operation under way; the object is used again for the next one.</summary>
+/// <summary>An in-flight benchmark operation. The object is reused for the next operation.</summary>
 internal sealed class Call(ICaller caller)
 {
     public Kind Kind { get; set; }
 
-    /// <summary>Number of the key, from 0.</summary>
+    /// <summary>Gets or sets the zero-based index of the key.</summary>
     public int Key { get; set; }
 
-    /// <summary>When it began or, where a rate is kept, when it was to begin: ticks of Stopwatch.</summary>
+    /// <summary>
+    /// Gets or sets the Stopwatch timestamp at which the call started or, in a fixed-rate load, was scheduled to start.
+    /// </summary>
     public long Due { get; set; }
 
-    /// <summary>What came instead of the answer it should get, for people; null where nothing is known.</summary>
+    /// <summary>Gets or sets a human-readable description of the failure, or null if none is available.</summary>
     public string? Why { get; set; }
 
     public void End(bool done) => caller.Ended(this, done);
 }
 
-/// <summary>One client of a store. Begin may be called by several threads.</summary>
+/// <summary>A client connection to a store under test. Implementations must be thread-safe.</summary>
 internal interface IConnection : IAsyncDisposable
 {
-    /// <summary>Begins a call and returns; its end is told to its caller.</summary>
+    /// <summary>Starts a call without waiting for it. The completion is reported to the call's <see cref="ICaller"/>.</summary>
     void Begin(Call call);
 }

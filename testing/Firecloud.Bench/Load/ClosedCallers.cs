@@ -2,7 +2,9 @@ using System.Diagnostics;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>Callers that each begin the next calls when their last ones have ended.</summary>
+/// <summary>
+/// A closed-loop load generator. Each caller sends its next batch of calls when its previous batch has completed.
+/// </summary>
 internal sealed class ClosedCallers : ICallers
 {
     private readonly Caller[] _callers;
@@ -28,7 +30,7 @@ internal sealed class ClosedCallers : ICallers
             caller.Begin();
     }
 
-    /// <summary>Ends when everything under way has ended.</summary>
+    /// <summary>Stops sending calls. The returned task completes when all in-flight calls have completed.</summary>
     public Task StopAsync()
     {
         _stopping = true;
@@ -66,7 +68,8 @@ internal sealed class ClosedCallers : ICallers
                 call.Key = _keys.Next();
                 call.Due = now;
             }
-            // Not in the loop above: a call may end, and the last one begin the next ones, before Begin returns.
+            // Send only after all calls are prepared, because a call can complete synchronously and the last completion starts
+            // the next batch.
             foreach (var call in _calls)
                 _connection.Begin(call);
         }
@@ -81,7 +84,7 @@ internal sealed class ClosedCallers : ICallers
             else if (done)
                 Begin();
             else
-                // It may have ended within Begin
+                // Use the thread pool to avoid unbounded recursion, because a failed call may have completed synchronously.
                 ThreadPool.UnsafeQueueUserWorkItem(static c => c.Begin(), this, preferLocal: false);
         }
     }

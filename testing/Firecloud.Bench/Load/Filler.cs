@@ -4,7 +4,7 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>Puts keys once each, many at a time.</summary>
+/// <summary>Preloads a store by writing each key once, with many puts in flight.</summary>
 internal sealed class Filler : ICaller
 {
     private const int MostConnections = 64;
@@ -21,14 +21,14 @@ internal sealed class Filler : ICaller
 
     private Filler(int first, int count) => (_next, _end) = (first - 1, first + count);
 
-    /// <summary>Puts keys once, so that gets and swaps find them; a put that is not done is tried again.</summary>
-    /// <param name="peer">Where.</param>
-    /// <param name="first">The first key.</param>
-    /// <param name="count">How many.</param>
-    /// <param name="bytes">Of each value.</param>
-    /// <param name="most">Puts under way at a time; null: as many as suit the store.</param>
-    /// <returns>Seconds from the first put to the last answer.</returns>
-    /// <exception cref="SetupException">A hundred puts were not done.</exception>
+    /// <summary>Writes a range of keys so that later gets and compare-and-set calls find them. Failed puts are retried.</summary>
+    /// <param name="peer">The store to preload.</param>
+    /// <param name="first">The index of the first key.</param>
+    /// <param name="count">The number of keys to write.</param>
+    /// <param name="bytes">The value size, in bytes.</param>
+    /// <param name="most">The maximum number of puts in flight, or null to use the store's default.</param>
+    /// <returns>The time from the first put to the last response, in seconds.</returns>
+    /// <exception cref="SetupException">One hundred puts failed.</exception>
     public static async Task<double> FillAsync(IPeer peer, int first, int count, int bytes, int? most = null)
     {
         var filler = new Filler(first, count);
@@ -49,7 +49,7 @@ internal sealed class Filler : ICaller
             await connection.DisposeAsync();
         if (filler._failures >= MostFailures)
             throw new SetupException(
-                $"{filler._failures} of {count} puts were not done; the store can't be filled. The last answer: {filler._why ?? "none"}"
+                $"Cannot preload the store: {filler._failures} of {count} puts failed. Last error: {filler._why ?? "none"}"
             );
         return seconds;
     }
@@ -60,7 +60,8 @@ internal sealed class Filler : ICaller
             _why = call.Why;
         if (!done && Interlocked.Increment(ref _failures) < MostFailures)
         {
-            ThreadPool.UnsafeQueueUserWorkItem(_ => _connections[call].Begin(call), null); // it may have ended within Begin
+            // Retry on the thread pool, because the call may have completed synchronously.
+            ThreadPool.UnsafeQueueUserWorkItem(_ => _connections[call].Begin(call), null);
             return;
         }
         call.Key = Interlocked.Increment(ref _next);

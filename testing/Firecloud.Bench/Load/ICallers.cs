@@ -1,10 +1,10 @@
 namespace Firecloud.Bench.Load;
 
-/// <summary>What begins calls.</summary>
+/// <summary>Generates the calls of a benchmark load.</summary>
 internal interface ICallers
 {
     void Start();
 
-    /// <summary>Begins no more calls, and ends when all have ended.</summary>
+    /// <summary>Stops sending calls. The returned task completes when all in-flight calls have completed.</summary>
     Task StopAsync();
 }

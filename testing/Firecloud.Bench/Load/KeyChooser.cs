@@ -1,9 +1,11 @@
 namespace Firecloud.Bench.Load;
 
-/// <summary>Chooses keys, all alike or by Zipf's law: the key of rank r in proportion to 1 / r^skew.</summary>
+/// <summary>
+/// Chooses keys from a uniform or Zipfian distribution. The probability of the key with rank r is proportional to 1 / r^skew.
+/// </summary>
 /// <remarks>
-/// The generator of Gray et al., Quickly Generating Billion-Record Synthetic Databases (SIGMOD 1994), as YCSB uses it; frequent
-/// keys are scattered over the key space, so that they are not neighbours. Not thread-safe.
+/// This is the generator that YCSB uses, from Gray et al., "Quickly Generating Billion-Record Synthetic Databases" (SIGMOD 1994).
+/// Hot keys are scattered over the key space so that they are not adjacent. This class is not thread-safe.
 /// </remarks>
 internal sealed class KeyChooser
 {
@@ -14,10 +16,12 @@ internal sealed class KeyChooser
     private readonly double _alpha;
     private readonly double _eta;
 
-    /// <param name="keys">How many there are, at least 1.</param>
-    /// <param name="skew">0 to below 1; 0: all alike.</param>
-    /// <param name="seed">Of the choices.</param>
-    /// <param name="zeta">What <see cref="Zeta"/> gives for these; a load computes it once for all its clients.</param>
+    /// <param name="keys">The number of keys, at least 1.</param>
+    /// <param name="skew">The Zipf exponent, at least 0 and less than 1. A value of 0 gives a uniform distribution.</param>
+    /// <param name="seed">The random seed.</param>
+    /// <param name="zeta">
+    /// The result of <see cref="Zeta"/> for the same key count and skew. A load computes this value once for all clients.
+    /// </param>
     public KeyChooser(int keys, double skew, int seed, double zeta)
     {
         (_keys, _skew, _random, _zeta) = (keys, skew, new Random(seed), zeta);
@@ -27,7 +31,7 @@ internal sealed class KeyChooser
         _eta = (1 - Math.Pow(2.0 / keys, 1 - skew)) / (1 - Zeta(Math.Min(2, keys), skew) / zeta);
     }
 
-    /// <summary>The sum of 1 / r^skew over ranks 1 to keys; 0 without skew.</summary>
+    /// <summary>Returns the sum of 1 / r^skew for r from 1 to the number of keys, or 0 if the skew is 0.</summary>
     public static double Zeta(int keys, double skew)
     {
         var sum = 0.0;
@@ -36,10 +40,10 @@ internal sealed class KeyChooser
         return sum;
     }
 
-    /// <summary>The next key, 0 to keys - 1.</summary>
+    /// <summary>Returns the next key index, from 0 to the number of keys minus 1.</summary>
     public int Next() => _skew == 0 ? _random.Next(_keys) : Scatter(NextRank());
 
-    /// <summary>The next rank, 0 for the most frequent one.</summary>
+    /// <summary>Returns the next popularity rank, where 0 is the most frequent key.</summary>
     public int NextRank()
     {
         var u = _random.NextDouble();
@@ -51,9 +55,9 @@ internal sealed class KeyChooser
         return Math.Min(_keys - 1, (int)(_keys * Math.Pow(_eta * u - _eta + 1, _alpha)));
     }
 
-    /// <summary>True with a probability.</summary>
+    /// <summary>Returns true with the given probability.</summary>
     public bool Chance(double share) => share >= 1 || (share > 0 && _random.NextDouble() < share);
 
-    // A bijection only where the factor and the number of keys have no common divisor; else some keys share their ranks' weights.
+    // The mapping is a bijection only if the factor and the key count are coprime. Otherwise several ranks map to the same key.
     private int Scatter(int rank) => (int)(rank * 2_654_435_761L % _keys);
 }

@@ -3,14 +3,14 @@ using HdrHistogram;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>What one run of a load showed.</summary>
-/// <param name="PerSecond">Calls done per second.</param>
-/// <param name="P50">Median time, microseconds.</param>
-/// <param name="P99">99th percentile, microseconds.</param>
-/// <param name="P999">99.9th percentile, microseconds.</param>
-/// <param name="Cpu">CPU time of all servers per call, microseconds.</param>
-/// <param name="ClientCpu">CPU time of the load per call, microseconds.</param>
-/// <param name="NotDone">Calls refused, unknown or with a wrong answer.</param>
+/// <summary>The measurements of one benchmark run.</summary>
+/// <param name="PerSecond">The number of successful calls per second.</param>
+/// <param name="P50">The median latency, in microseconds.</param>
+/// <param name="P99">The 99th percentile latency, in microseconds.</param>
+/// <param name="P999">The 99.9th percentile latency, in microseconds.</param>
+/// <param name="Cpu">The total CPU time of all servers per call, in microseconds.</param>
+/// <param name="ClientCpu">The CPU time of the load generator per call, in microseconds.</param>
+/// <param name="NotDone">The number of calls that were refused, had an unknown outcome or returned a wrong result.</param>
 internal readonly record struct Measured(
     double PerSecond,
     double P50,
@@ -21,10 +21,10 @@ internal readonly record struct Measured(
     long NotDone
 )
 {
-    /// <summary>99th percentile of gets alone, microseconds.</summary>
+    /// <summary>Gets the 99th percentile latency of gets only, in microseconds.</summary>
     public double GetP99 { get; init; }
 
-    /// <summary>The median of each figure by itself; calls not done are added up.</summary>
+    /// <summary>Combines runs by taking the median of each metric independently. The counts of failed calls are summed.</summary>
     public static Measured Median(IReadOnlyCollection<Measured> runs)
     {
         return new Measured(
@@ -44,10 +44,10 @@ internal readonly record struct Measured(
     }
 }
 
-/// <summary>Runs loads against stores.</summary>
+/// <summary>Runs a workload against a store and measures it.</summary>
 internal static class LoadRun
 {
-    /// <summary>Runs a load for a time, after a warm-up that does not count.</summary>
+    /// <summary>Runs a workload for the given duration, after an unmeasured warm-up.</summary>
     public static async Task<Measured> RunAsync(IPeer peer, Workload workload, TimeSpan warmUp, TimeSpan time, int seed)
     {
         var connections = await peer.ConnectAsync(workload.Clients, new Dataset(workload.Bytes));

@@ -2,17 +2,17 @@ using Firecloud.Bench.Peers;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>One put, to see whether a store serves.</summary>
+/// <summary>Checks whether a store is serving by sending single puts.</summary>
 internal sealed class OneCall : ICaller
 {
-    private const int Connections = 4; // one to each node, where a connection is to a node
-    private const int Key = 999_999_999; // beyond those of all loads
+    private const int Connections = 4; // For stores that connect to a single node, four connections reach every node.
+    private const int Key = 999_999_999; // This key index is above the key range of every workload.
 
     private readonly TaskCompletionSource<bool> _done = new(TaskCreationOptions.RunContinuationsAsynchronously);
 
     private OneCall() { }
 
-    /// <summary>Puts by some connections, one after the other: false as soon as one put is not done.</summary>
+    /// <summary>Sends one put on each of several connections in sequence. Returns false if any put fails.</summary>
     public static async Task<bool> IsDoneAsync(IPeer peer)
     {
         var connections = await peer.ConnectAsync(Connections, new Dataset(new Workload().Bytes));

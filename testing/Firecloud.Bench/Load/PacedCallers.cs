@@ -4,9 +4,9 @@ using System.Runtime.InteropServices;
 namespace Firecloud.Bench.Load;
 
 /// <summary>
-/// Begins calls at a steady rate, whether the others have ended or not. A call that finds all clients taken waits for one, and
-/// its time counts from when it was due: a slow answer delays the calls behind it and shows in their times too, instead of hiding
-/// them (coordinated omission, as Gil Tene named it).
+/// An open-loop load generator that starts calls at a fixed rate, regardless of completions. If all clients are busy, a call
+/// waits, and its latency is measured from its scheduled start. This avoids coordinated omission (Gil Tene), because a slow
+/// response also raises the latency of the calls queued behind it.
 /// </summary>
 internal sealed class PacedCallers : ICallers, ICaller
 {
@@ -90,7 +90,7 @@ internal sealed class PacedCallers : ICallers, ICaller
         }
     }
 
-    // Gives the call the next operation, if one is due.
+    // Assigns the next operation to the call object. Returns false if no operation is due yet.
     private bool TakeDue(Call call)
     {
         var due = _start + (long)(_begun / _workload.Rate * Stopwatch.Frequency);
@@ -106,7 +106,7 @@ internal sealed class PacedCallers : ICallers, ICaller
         return true;
     }
 
-    // Thread.Sleep has steps of a millisecond, which would show in the times.
+    // Uses nanosleep because the 1 ms resolution of Thread.Sleep would distort the measured latencies.
     private static void Pause()
     {
         var time = new TimeSpec { Nanoseconds = 50_000 };
@@ -120,7 +120,7 @@ internal sealed class PacedCallers : ICallers, ICaller
         public long Nanoseconds;
     }
 
-    // LibraryImport would need unsafe code, which this project does without.
+    // DllImport is used because LibraryImport requires unsafe code, which this project does not enable.
     [DllImport("libc", EntryPoint = "nanosleep")]
     private static extern int NanoSleep(in TimeSpec time, nint rest);
 }

@@ -3,31 +3,33 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>redis-benchmark: a client that comes with Redis, written by nobody here.</summary>
-/// <param name="command">set or get.</param>
-/// <param name="clients">Connections, each with one command under way; over several ports they are spread.</param>
+/// <summary>Runs redis-benchmark, which ships with Redis and serves as an independent load generator.</summary>
+/// <param name="command">The command to benchmark: "set" or "get".</param>
+/// <param name="clients">The total number of connections across all ports, each with one command in flight.</param>
 internal sealed class RedisBenchmark(string command, int clients)
 {
-    private const int Keys = 10_000; // it chooses them by chance
-    private const int Sets = 50_000; // after which all but 1 % of them are there
+    private const int Keys = 10_000; // redis-benchmark picks keys at random from a range of this size.
+    private const int Sets = 50_000; // This many random SETs write about 99% of the keys.
     private const int Bytes = 100;
 
     private double _perSecond;
 
     /// <summary>
-    /// Sets the keys, then asks for about as long as said; the first time it learns how many commands that is.
+    /// Preloads the keys and runs for approximately the given duration. The first call runs a calibration to convert the duration
+    /// into a command count.
     /// </summary>
-    /// <returns>Commands per second.</returns>
+    /// <returns>The throughput, in commands per second.</returns>
     public async Task<double> RunAsync(int[] ports, TimeSpan time)
     {
-        // Each time: an owner that stood still while others were measured has to look every key up once.
+        // Preload before every run, because a shard owner that was paused while other stores were measured must run Prepare once
+        // for each key.
         await FillAsync(ports[0]);
         if (_perSecond == 0)
             _perSecond = await RunAsync(ports, 100 * clients);
         return _perSecond = await RunAsync(ports, (int)Math.Max(clients, _perSecond * time.TotalSeconds));
     }
 
-    // Its nodes stood still until now, so that one of them may answer "unknown" at first.
+    // Retries the preload, because the nodes were just resumed and may at first return an unknown outcome.
     private static async Task FillAsync(int port)
     {
         for (var triesLeft = 3; ; triesLeft--)
@@ -44,9 +46,9 @@ internal sealed class RedisBenchmark(string command, int clients)
         }
     }
 
-    /// <summary>Sends a number of commands.</summary>
-    /// <returns>Commands per second, all ports together.</returns>
-    /// <exception cref="SetupException">One was answered by an error.</exception>
+    /// <summary>Sends the given number of commands.</summary>
+    /// <returns>The total throughput of all ports, in commands per second.</returns>
+    /// <exception cref="SetupException">A command returned an error.</exception>
     public async Task<double> RunAsync(int[] ports, int requests)
     {
         var each = ports.Select(p =>
@@ -55,8 +57,8 @@ internal sealed class RedisBenchmark(string command, int clients)
         return (await Task.WhenAll(each)).Sum();
     }
 
-    /// <summary>Commands per second as --csv has them: "SET","5722.46","10.546", …</summary>
-    /// <exception cref="SetupException">There is no such line, or an error was answered.</exception>
+    /// <summary>Parses the commands per second from --csv output such as "SET","5722.46","10.546".</summary>
+    /// <exception cref="SetupException">The output contains no result line or contains an error.</exception>
     public static double Read(string output)
     {
         var lines = output.Split('\n');

@@ -3,10 +3,12 @@ using HdrHistogram;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>Counts what ends while it is open, on any number of threads without a lock.</summary>
+/// <summary>
+/// Records the calls that complete during a measurement window. Counters are thread-local, so recording needs no lock.
+/// </summary>
 internal sealed class Window : IDisposable
 {
-    /// <summary>Longest time that is told apart: ten minutes, in microseconds.</summary>
+    /// <summary>The highest latency that the histograms can record (ten minutes), in microseconds.</summary>
     private const long Longest = 600_000_000;
 
     private readonly ThreadLocal<Counts> _counts = new(() => new Counts(), trackAllValues: true);
@@ -26,7 +28,7 @@ internal sealed class Window : IDisposable
         _seconds = Stopwatch.GetElapsedTime(_opened).TotalSeconds;
     }
 
-    /// <summary>Notes the end of a call.</summary>
+    /// <summary>Records a completed call if the window is open.</summary>
     public void Note(Call call, bool done)
     {
         if (!_open)
@@ -38,13 +40,15 @@ internal sealed class Window : IDisposable
             counts.NotDone++;
     }
 
-    /// <summary>Seconds that it was open.</summary>
+    /// <summary>Gets the time for which the window was open, in seconds.</summary>
     public double Seconds => _seconds;
 
-    /// <summary>Calls that were not done.</summary>
+    /// <summary>Gets the number of failed calls.</summary>
     public long NotDone => _counts.Values.Sum(c => c.NotDone);
 
-    /// <summary>Times of the calls that were done, microseconds. To be read when nothing is counted any more.</summary>
+    /// <summary>
+    /// Returns the latencies of all successful calls, in microseconds. Call this method only after recording has stopped.
+    /// </summary>
     public LongHistogram Times()
     {
         var sum = GetTimes();
@@ -53,7 +57,7 @@ internal sealed class Window : IDisposable
         return sum;
     }
 
-    /// <summary>The same of gets alone.</summary>
+    /// <summary>Returns the latencies of successful gets only, in microseconds.</summary>
     public LongHistogram GetTimes()
     {
         var sum = NewHistogram();
@@ -62,7 +66,7 @@ internal sealed class Window : IDisposable
         return sum;
     }
 
-    /// <summary>A histogram of times in microseconds, three digits.</summary>
+    /// <summary>Creates a latency histogram in microseconds with three significant digits.</summary>
     public static LongHistogram NewHistogram() => new(1, Longest, 3);
 
     public void Dispose() => _counts.Dispose();

@@ -5,37 +5,39 @@ using System.Text;
 
 namespace Firecloud.Bench.Load;
 
-/// <summary>What clients do.</summary>
+/// <summary>Describes the operations that the benchmark clients send.</summary>
 internal sealed record Workload
 {
-    /// <summary>Share of gets, 0 to 1; the others are puts.</summary>
+    /// <summary>Gets the fraction of operations that are gets, from 0 to 1. The remaining operations are writes.</summary>
     public double Gets { get; init; }
 
-    /// <summary>Compare-and-set in the place of puts.</summary>
+    /// <summary>Gets a value indicating whether writes use compare-and-set instead of put.</summary>
     public bool Swaps { get; init; }
 
-    /// <summary>Different keys.</summary>
+    /// <summary>Gets the number of distinct keys.</summary>
     public int Keys { get; init; } = 10_000;
 
-    /// <summary>Exponent of Zipf's law, 0 to below 1: 0 chooses all keys alike, 0.99 is YCSB's choice.</summary>
+    /// <summary>Gets the Zipf exponent, at least 0 and less than 1. A value of 0 is uniform, and YCSB uses 0.99.</summary>
     public double Skew { get; init; }
 
-    /// <summary>Bytes of a value.</summary>
+    /// <summary>Gets the value size, in bytes.</summary>
     public int Bytes { get; init; } = 100;
 
-    /// <summary>Clients at a time.</summary>
+    /// <summary>Gets the number of concurrent clients.</summary>
     public int Clients { get; init; } = 1;
 
-    /// <summary>Calls that a client sends together; it sends the next ones when all have been answered.</summary>
+    /// <summary>
+    /// Gets the pipeline depth. A client sends this many calls together and waits for all responses before it sends more.
+    /// </summary>
     public int Depth { get; init; } = 1;
 
     /// <summary>
-    /// Calls per second that are to begin, whether the others have ended or not; 0: each client begins the next when one has
-    /// ended.
+    /// Gets the open-loop rate in calls per second. A value of 0 selects a closed loop, in which each client waits for its
+    /// previous call.
     /// </summary>
     public double Rate { get; init; }
 
-    /// <summary>What the calls are: put, get, 95/5, 50/50 or cas.</summary>
+    /// <summary>Gets the label of the operation mix: put, get, 95/5, 50/50 or cas.</summary>
     public string Mix =>
         Gets switch
         {
@@ -46,8 +48,8 @@ internal sealed record Workload
 }
 
 /// <summary>
-/// The keys and values of a load. The value of a key is always the same, so that a compare-and-set knows it; values of different
-/// sizes are under different keys.
+/// Generates the keys and values of a workload. Each key has a fixed value, so that a compare-and-set knows the expected value.
+/// Datasets with different value sizes use different keys.
 /// </summary>
 internal sealed class Dataset
 {
@@ -69,13 +71,13 @@ internal sealed class Dataset
         Bytes = bytes;
     }
 
-    /// <summary>Bytes of a value.</summary>
+    /// <summary>Gets the value size, in bytes.</summary>
     public int Bytes { get; }
 
-    /// <summary>The value of a key: random bytes, one of at most 251 values.</summary>
+    /// <summary>Returns the fixed value of a key, which is one of at most 251 random byte arrays.</summary>
     public byte[] Value(int key) => _values[key % _values.Length];
 
-    /// <summary>A key of 16 bytes: digits, and the letters a to f.</summary>
+    /// <summary>Returns the 16-byte key for a key index. The key consists of digits and the letters a to f.</summary>
     public byte[] Key(int key)
     {
         var bytes = new byte[KeyLength];
@@ -86,7 +88,9 @@ internal sealed class Dataset
     /// <inheritdoc cref="Key"/>
     public string KeyText(int key) => Encoding.ASCII.GetString(Key(key));
 
-    /// <summary>Writes the size in six hexadecimal digits and the number of the key in ten decimal ones.</summary>
+    /// <summary>
+    /// Writes a key, which consists of the value size as six hexadecimal digits and the key index as ten decimal digits.
+    /// </summary>
     public void WriteKey(int key, Span<byte> into)
     {
         _head.CopyTo(into);

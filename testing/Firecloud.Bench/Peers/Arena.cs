@@ -4,18 +4,18 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>A store and a way to it that takes part in a comparison.</summary>
-/// <param name="Id">As files and options have it.</param>
-/// <param name="Title">As people read it.</param>
-/// <param name="Durable">Whether writes are on disks before they are answered.</param>
+/// <summary>A combination of a store and a client protocol that takes part in a benchmark comparison.</summary>
+/// <param name="Id">The identifier used in result files and command-line options.</param>
+/// <param name="Title">The display name.</param>
+/// <param name="Durable">True if the store syncs writes to disk before it responds.</param>
 internal sealed record Contender(string Id, string Title, bool Durable)
 {
     private static readonly Installed Redis = new("redis-server", "redis-server");
 
     public static readonly Contender DiskLibrary = new("disk", "Firecloud, library", true);
     public static readonly Contender DiskResp = new("disk-resp", "Firecloud, RESP", true);
-    public static readonly Contender DiskOwner = new("disk-owner", "Firecloud, RESP, the owner", true);
-    public static readonly Contender DiskOther = new("disk-other", "Firecloud, RESP, another node", true);
+    public static readonly Contender DiskOwner = new("disk-owner", "Firecloud, RESP, owner node", true);
+    public static readonly Contender DiskOther = new("disk-other", "Firecloud, RESP, non-owner node", true);
     public static readonly Contender Etcd = new("etcd", "etcd", true) { Needs = new Installed("etcd", "etcd-server") };
     public static readonly Contender RedisSynced = new("redis-synced", "Redis, synced and WAIT 2", true) { Needs = Redis };
     public static readonly Contender MemoryLibrary = new("memory", "Firecloud in memory, library", false);
@@ -29,42 +29,48 @@ internal sealed record Contender(string Id, string Title, bool Durable)
     {
         Needs = new Installed("garnet-server", "garnet-server", FromNuGet: true),
     };
-    public static readonly Contender FreshEtcd = new("etcd-first", "etcd, just started", true)
+    public static readonly Contender FreshEtcd = new("etcd-first", "etcd, cold start", true)
     {
         Alone = true,
         Needs = Etcd.Needs,
     };
-    public static readonly Contender Launched = new("launched", "Firecloud just launched, one node", true) { Alone = true };
-    public static readonly Contender LaunchedAll = new("launched-all", "Firecloud just launched, all nodes", true)
+    public static readonly Contender Launched = new("launched", "Firecloud cold start, one node", true) { Alone = true };
+    public static readonly Contender LaunchedAll = new("launched-all", "Firecloud cold start, all nodes", true)
     {
         Alone = true,
     };
     public static readonly Contender DistributedData = new("ddata", "Akka.DistributedData, majority", false) { Alone = true };
     public static readonly Contender Plain = new("plain", "plain datagrams", false);
-    public static readonly Contender DiskBefore = new("disk-before", "Firecloud before, library", true) { IsBefore = true };
-    public static readonly Contender MemoryBefore = new("memory-before", "Firecloud before, in memory, library", false)
+    public static readonly Contender DiskBefore = new("disk-before", "Firecloud baseline, library", true) { IsBefore = true };
+    public static readonly Contender MemoryBefore = new("memory-before", "Firecloud baseline, in memory, library", false)
     {
         IsBefore = true,
     };
 
-    public static readonly Contender DiskWatched = new("disk-watched", "Firecloud watched, library", true) { IsWatched = true };
-    public static readonly Contender MemoryWatched = new("memory-watched", "Firecloud watched, in memory, library", false)
+    public static readonly Contender DiskWatched = new("disk-watched", "Firecloud monitored, library", true) { IsWatched = true };
+    public static readonly Contender MemoryWatched = new("memory-watched", "Firecloud monitored, in memory, library", false)
     {
         IsWatched = true,
     };
 
-    /// <summary>What has to be installed for it; null: nothing.</summary>
+    /// <summary>Gets the external program that this contender requires, or null if it requires none.</summary>
     public Installed? Needs { get; private init; }
 
     /// <summary>
-    /// Stopped after each of its runs: it is not idle when nobody asks it anything, or counts only as it has just been started.
+    /// Gets a value indicating whether the store is stopped after each run. This applies to stores that use CPU while idle and to
+    /// cold-start measurements.
     /// </summary>
     public bool Alone { get; private init; }
 
-    /// <summary>Of the build that <see cref="FirecloudServers.HostBeforeVariable"/> names.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the contender uses the baseline build named by
+    /// <see cref="FirecloudServers.HostBeforeVariable"/>.
+    /// </summary>
     public bool IsBefore { get; private init; }
 
-    /// <summary>With HTTP, metrics and traces, and who asks for them.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the nodes run with HTTP, metrics and tracing enabled and with monitoring clients attached.
+    /// </summary>
     public bool IsWatched { get; private init; }
 
     public static readonly Contender[] All =
@@ -82,10 +88,10 @@ internal sealed record Contender(string Id, string Title, bool Durable)
         Plain,
     ];
 
-    /// <summary>Those that an option names, in the order of all.</summary>
-    /// <param name="only">Ids with commas between, or null for all.</param>
-    /// <param name="all">Of these.</param>
-    /// <exception cref="SetupException">One is none of them.</exception>
+    /// <summary>Returns the contenders selected by the --only option, in their original order.</summary>
+    /// <param name="only">The comma-separated contender IDs, or null to select all contenders.</param>
+    /// <param name="all">The available contenders.</param>
+    /// <exception cref="SetupException">An ID does not match any available contender.</exception>
     public static Contender[] Chosen(string? only, Contender[] all)
     {
         if (only is null)
@@ -93,18 +99,18 @@ internal sealed record Contender(string Id, string Title, bool Durable)
         var ids = only.Split(',', StringSplitOptions.TrimEntries);
         var wrong = ids.FirstOrDefault(id => all.All(c => c.Id != id));
         if (wrong is not null)
-            throw new SetupException($"--only: '{wrong}' is none of {string.Join(", ", all.Select(c => c.Id))}.");
+            throw new SetupException($"--only: unknown ID '{wrong}'. Valid IDs: {string.Join(", ", all.Select(c => c.Id))}.");
         return [.. all.Where(c => ids.Contains(c.Id))];
     }
 }
 
 /// <summary>
-/// The stores of a comparison. Each is started when it is first asked for and then runs to the end; while another one is
-/// measured its processes stand still, since even idle ones take time from it.
+/// Manages the stores of a comparison. Each store starts on first use and runs until the benchmark ends. While one store is
+/// measured, the processes of the other stores are paused, because even idle processes use CPU.
 /// </summary>
 internal sealed class Arena : IAsyncDisposable
 {
-    // Each finds its others again: routes around links that seem cut are left after a second.
+    // Resumed nodes need time to reconnect. Firecloud stops relaying around an apparently failed link after one second.
     private static readonly TimeSpan Settling = TimeSpan.FromSeconds(1);
 
     private readonly WorkFolder _folder = new();
@@ -112,7 +118,7 @@ internal sealed class Arena : IAsyncDisposable
     private readonly Dictionary<Contender, IPeer> _peers = [];
     private IReadOnlyList<ServerProcess>? _serving;
 
-    /// <summary>A store that is about to be measured: it serves, and the processes of all others stand still.</summary>
+    /// <summary>Starts or resumes a store, pauses all other stores, and waits until the store is serving.</summary>
     public async Task<IPeer> TurnToAsync(Contender contender)
     {
         if (!_peers.TryGetValue(contender, out var peer))
@@ -133,7 +139,7 @@ internal sealed class Arena : IAsyncDisposable
         return peer;
     }
 
-    /// <summary>Ends a store that runs alone.</summary>
+    /// <summary>Stops a store that must not keep running between its measurements.</summary>
     public async Task StopAsync(Contender contender)
     {
         if (_peers.Remove(contender, out var peer))

@@ -1,5 +1,5 @@
-// ClientsBench.cs - Firecloud's client library beside StackExchange.Redis, for the same nodes and the same work, by turns:
-// operations per second, and what each operation allocates in the application.
+// Compares the Firecloud client library with StackExchange.Redis on the same cluster and workload. The runs alternate, and each
+// run reports operations per second and bytes allocated per operation.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -23,17 +23,17 @@ internal static class ClientsBench
     {
         var callers = new Option<int>("--callers")
         {
-            Description = "That wait for one answer each, 1 to 10000.",
+            Description = "Number of concurrent callers, each with one request in flight (1 to 10000).",
             DefaultValueFactory = _ => 64,
         };
         var rounds = new Option<int>("--rounds")
         {
-            Description = "Of which the medians are shown, 1 to 100.",
+            Description = "Number of rounds (1 to 100). The report shows the median.",
             DefaultValueFactory = _ => 3,
         };
         callers.Within(1, 10_000);
         rounds.Within(1, 100);
-        var command = new Command("clients", "The client library beside StackExchange.Redis, for the same nodes.")
+        var command = new Command("clients", "Compare the Firecloud client library with StackExchange.Redis on the same cluster.")
         {
             callers,
             rounds,
@@ -69,8 +69,8 @@ internal static class ClientsBench
             for (var i = 0; i < works.Length; i++)
                 results[i].Add(await MeasureAsync(works[i].Call, keys, callers, Time));
         }
-        Console.WriteLine($"{callers} callers, values of {ValueBytes} B, four nodes in memory; {ReportFolder.Machine}\n");
-        Console.WriteLine("| work | per second | bytes allocated per operation |\n| --- | --- | --- |");
+        Console.WriteLine($"{callers} callers, {ValueBytes} B values, four in-memory nodes; {ReportFolder.Machine}\n");
+        Console.WriteLine("| workload | ops/s | bytes allocated per operation |\n| --- | --- | --- |");
         for (var i = 0; i < works.Length; i++)
         {
             var (perSecond, bytes) = (Median(results[i].Select(r => r.PerSecond)), Median(results[i].Select(r => r.Bytes)));
@@ -108,6 +108,6 @@ internal static class ClientsBench
     private static void Check(bool isDone)
     {
         if (!isDone)
-            throw new SetupException("An operation was not done.");
+            throw new SetupException("A benchmark operation failed.");
     }
 }

@@ -3,39 +3,42 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>A load that some contenders are put under.</summary>
+/// <summary>A workload and the contenders that are measured with it.</summary>
 internal sealed record Event(Workload Workload, Contender[] Contenders);
 
-/// <summary>How long contenders are measured.</summary>
-/// <param name="Rounds">How often; medians are returned.</param>
-/// <param name="Time">Of one run.</param>
-/// <param name="Warm">Of the load after a start that counts for nothing.</param>
+/// <summary>The number and duration of benchmark runs.</summary>
+/// <param name="Rounds">The number of rounds. The median of the rounds is reported.</param>
+/// <param name="Time">The duration of one run.</param>
+/// <param name="Warm">The duration of the unmeasured warm-up after a store starts.</param>
 internal sealed record Plan(int Rounds, TimeSpan Time, TimeSpan Warm)
 {
     public Plan(int rounds, TimeSpan time)
         : this(rounds, time, TimeSpan.FromSeconds(3)) { }
 }
 
-/// <summary>One contender in one event.</summary>
-/// <param name="Workload">The load.</param>
-/// <param name="Contender">Who was under it.</param>
-/// <param name="Runs">What each round showed.</param>
+/// <summary>The results of one contender for one workload.</summary>
+/// <param name="Workload">The workload that was run.</param>
+/// <param name="Contender">The store that was measured.</param>
+/// <param name="Runs">The measurement of each round.</param>
 internal sealed record Result(Workload Workload, Contender Contender, Measured[] Runs)
 {
-    /// <summary>The medians of all rounds.</summary>
+    /// <summary>Gets the median of each metric over all rounds.</summary>
     public Measured Measured { get; } = Measured.Median(Runs);
 
     public Spread PerSecond => Spread.Of(Runs.Select(r => r.PerSecond));
 }
 
-/// <summary>Puts contenders under the same loads by turns: each under all of them in every round, another one first.</summary>
+/// <summary>
+/// Runs the same workloads against several contenders. Each round runs all workloads on every contender and rotates the order of
+/// the contenders.
+/// </summary>
 internal static class Contest
 {
-    /// <summary>Runs all rounds.</summary>
-    /// <param name="arena">Where the stores run.</param>
-    /// <param name="events">What is measured.</param>
-    /// <param name="plan">How often and how long.</param>
-    /// <param name="stop">Ends after the round in which it is cancelled.</param>
+    /// <summary>Runs all rounds and returns the results.</summary>
+    /// <param name="arena">The manager that starts and pauses the stores.</param>
+    /// <param name="events">The workloads and their contenders.</param>
+    /// <param name="plan">The number and duration of the runs.</param>
+    /// <param name="stop">A token that stops the benchmark after the current round.</param>
     public static async Task<List<Result>> RunAsync(
         Arena arena,
         IReadOnlyList<Event> events,
@@ -51,8 +54,8 @@ internal static class Contest
             for (var i = 0; i < contenders.Length; i++)
             {
                 var contender = contenders[(round + i) % contenders.Length];
-                // Whoever stood still has to find its way back: Firecloud's owners look each key up again. Not every turn begins
-                // so, as the last of a round is the first of the next.
+                // Preload before every turn, so that all turns start in the same state. After a pause, a Firecloud shard owner
+                // must run Prepare again for each key.
                 if (!contender.Alone)
                     await FillAsync(await arena.TurnToAsync(contender), contender, events);
                 foreach (var (workload, _) in events.Where(e => e.Contenders.Contains(contender)))
@@ -62,7 +65,7 @@ internal static class Contest
                         runs.Add((workload, contender), list = []);
                     list.Add(measured);
                     Say(
-                        $"{round + 1}/{plan.Rounds} {workload.Mix, 5} x{workload.Depth, -2} {workload.Clients, 3} clients {contender.Title, -28} {measured.PerSecond, 9:n0}/s  p50 {measured.P50 / 1000, 7:f2}  p99 {measured.P99 / 1000, 7:f2} ms  CPU {measured.Cpu, 6:f0} + {measured.ClientCpu, 3:f0} us{(measured.NotDone > 0 ? $"  {measured.NotDone} NOT DONE" : "")}"
+                        $"{round + 1}/{plan.Rounds} {workload.Mix, 5} x{workload.Depth, -2} {workload.Clients, 3} clients {contender.Title, -28} {measured.PerSecond, 9:n0}/s  p50 {measured.P50 / 1000, 7:f2}  p99 {measured.P99 / 1000, 7:f2} ms  CPU {measured.Cpu, 6:f0} + {measured.ClientCpu, 3:f0} us{(measured.NotDone > 0 ? $"  {measured.NotDone} FAILED" : "")}"
                     );
                 }
             }
@@ -81,12 +84,12 @@ internal static class Contest
         return measured;
     }
 
-    // Starts everything, puts the keys and runs each kind of load once, which compiles the code and is not counted.
+    // Starts and preloads every store, then runs an unmeasured read and write load to trigger JIT compilation.
     private static async Task PrepareAsync(Arena arena, IReadOnlyList<Event> events, TimeSpan time)
     {
         foreach (var contender in events.SelectMany(e => e.Contenders).Distinct())
         {
-            Say($"starting and filling: {contender.Title}");
+            Say($"Starting and preloading {contender.Title}");
             await FillAsync(await arena.TurnToAsync(contender), contender, events);
         }
         foreach (var contender in events.SelectMany(e => e.Contenders).Distinct())

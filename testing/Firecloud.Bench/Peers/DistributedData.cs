@@ -8,9 +8,9 @@ using Firecloud.Testing;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>
-/// Akka.DistributedData: four ActorSystems in this process, over Akka's TCP transport, a register for each key, written and read
-/// by majority. Its callers ask the replicator of their own system, so it is spared the way from a client to a server that all
-/// others have.
+/// Runs Akka.DistributedData as four actor systems in this process, connected by Akka's TCP transport. Each key is a register
+/// with majority reads and writes. Callers use their local replicator, so this store avoids the client-to-server hop that all
+/// other stores have.
 /// </summary>
 internal sealed class DistributedDataPeer : IPeer
 {
@@ -39,7 +39,7 @@ internal sealed class DistributedDataPeer : IPeer
                       coordinated-shutdown.run-by-clr-shutdown-hook = off
                       actor.provider = cluster
                       remote.dot-netty.tcp { hostname = "127.0.0.1", port = {{port}}, maximum-frame-size = 4 MiB }
-                      # Gossip about ten thousand keys keeps a busy machine from answering heartbeats.
+                      # Gossip for ten thousand keys can delay heartbeat responses on a busy machine.
                       cluster.failure-detector.acceptable-heartbeat-pause = 30 s
                       cluster.seed-nodes = ["akka.tcp://ddata@127.0.0.1:{{ports[0]}}"]
                     }
@@ -107,7 +107,7 @@ internal sealed class DistributedDataPeer : IPeer
             }
             catch (AskTimeoutException)
             {
-                done = false; // counted, and the load goes on
+                done = false; // The caller counts the failure, and the load continues.
             }
             call.End(done);
         }

@@ -2,39 +2,47 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>Something that is measured in every round.</summary>
-/// <param name="Title">What it is, with its unit.</param>
-/// <param name="Contender">Of whom.</param>
-/// <param name="MeasureAsync">Measures it once; the time is that of one run.</param>
+/// <summary>A metric that is measured for one contender in every round.</summary>
+/// <param name="Title">The display name of the metric, including its unit.</param>
+/// <param name="Contender">The store that is measured.</param>
+/// <param name="MeasureAsync">A function that takes one measurement, given the store and the duration of one run.</param>
 internal sealed record Figure(string Title, Contender Contender, Func<IPeer, TimeSpan, Task<double>> MeasureAsync)
 {
     private const int First = 20_000;
 
-    /// <summary>Needs more than the contender does; null: nothing.</summary>
+    /// <summary>
+    /// Gets the external program that this metric requires in addition to the contender, or null if it requires none.
+    /// </summary>
     public Installed? Needs { get; private init; }
 
-    /// <summary>Takes so long that it is measured once, after all rounds.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the metric is too slow to repeat and is measured only once, after all rounds.
+    /// </summary>
     public bool Once { get; init; }
 
-    /// <summary>Calls per second by the load's own clients.</summary>
+    /// <summary>Creates a metric for the calls per second, measured with the built-in load generator.</summary>
     public static Figure PerSecond(Contender contender, Workload workload) =>
         Of(contender, workload, $"{RatioTable.Name(workload)}, per second", m => m.PerSecond);
 
-    /// <summary>The median of all calls, in milliseconds, by the load's own clients.</summary>
+    /// <summary>Creates a metric for the median latency in milliseconds, measured with the built-in load generator.</summary>
     public static Figure P50(Contender contender, Workload workload) =>
-        Of(contender, workload, $"{RatioTable.Name(workload)}: half of the calls within, ms", m => m.P50 / 1000);
+        Of(contender, workload, $"{RatioTable.Name(workload)}: p50 latency, ms", m => m.P50 / 1000);
 
-    /// <summary>99th percentile of gets, in milliseconds, by the load's own clients.</summary>
+    /// <summary>
+    /// Creates a metric for the 99th percentile get latency in milliseconds, measured with the built-in load generator.
+    /// </summary>
     public static Figure GetP99(Contender contender, Workload workload) =>
-        Of(contender, workload, $"{RatioTable.Name(workload)}: 99 % of gets within, ms", m => m.GetP99 / 1000);
+        Of(contender, workload, $"{RatioTable.Name(workload)}: p99 get latency, ms", m => m.GetP99 / 1000);
 
-    /// <summary>The first puts after a start, per second, by 64 of the load's own clients.</summary>
+    /// <summary>
+    /// Creates a metric for the put throughput after a cold start, measured with 64 clients of the built-in load generator.
+    /// </summary>
     public static Figure FirstPuts(Contender contender) =>
         new($"the first {First} puts, 64 clients, per second", contender, async (peer, _) =>
             First / await Filler.FillAsync(peer, 0, First, new Workload().Bytes, most: 64)
         );
 
-    /// <summary>Commands per second by redis-benchmark.</summary>
+    /// <summary>Creates a metric for the commands per second, measured with redis-benchmark.</summary>
     public static Figure ByRedisBenchmark(Contender contender, string command, int clients)
     {
         var benchmark = new RedisBenchmark(command, clients);
@@ -45,7 +53,7 @@ internal sealed record Figure(string Title, Contender Contender, Func<IPeer, Tim
         );
     }
 
-    /// <summary>The first SETs after a start, per second, by redis-benchmark.</summary>
+    /// <summary>Creates a metric for the SET throughput after a cold start, measured with redis-benchmark.</summary>
     public static Figure FirstSets(Contender contender) =>
         OfRedisBenchmark($"the first {First} SETs by redis-benchmark -c 64, per second", contender, (peer, _) =>
             new RedisBenchmark("set", clients: 64).RunAsync(peer.Ports, First)

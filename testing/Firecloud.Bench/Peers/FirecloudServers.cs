@@ -5,13 +5,17 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>A <see cref="ProcessCluster"/> of four loopback nodes with default settings, and its optional watchers.</summary>
+/// <summary>
+/// A <see cref="ProcessCluster"/> of four loopback nodes with default settings, and its optional monitoring clients.
+/// </summary>
 internal sealed class FirecloudServers : IAsyncDisposable
 {
-    /// <summary>Names the build of Firecloud.Host to measure; scripts/bench.sh sets it.</summary>
+    /// <summary>
+    /// The environment variable that holds the path of the Firecloud.Host build to measure. scripts/bench.sh sets this variable.
+    /// </summary>
     public const string HostVariable = "FIRECLOUD_DLL";
 
-    /// <summary>Names another build of it, to measure beside the first.</summary>
+    /// <summary>The environment variable that holds the path of a baseline Firecloud.Host build to compare against.</summary>
     public const string HostBeforeVariable = "FIRECLOUD_DLL_BEFORE";
 
     private const int Nodes = 4;
@@ -36,23 +40,23 @@ internal sealed class FirecloudServers : IAsyncDisposable
 
     public IReadOnlyList<ServerProcess> Servers => _servers;
 
-    /// <summary>host:port of each node.</summary>
+    /// <summary>Gets the host:port address of each node.</summary>
     public string[] Addresses => _cluster.Addresses;
 
-    /// <summary>Port of the Redis protocol of each node.</summary>
+    /// <summary>Gets the Redis protocol port of each node.</summary>
     public int[] RespPorts { get; } = FreePorts.Tcp(Nodes);
 
-    /// <summary>Starts the nodes and waits until each serves.</summary>
-    /// <param name="folder">For their settings and records.</param>
-    /// <param name="onDisk">Durable, or in memory only.</param>
-    /// <param name="before">Of the other build.</param>
-    /// <param name="watched">With everything on that watches a cluster.</param>
+    /// <summary>Starts the nodes and waits until every node is serving.</summary>
+    /// <param name="folder">The directory for the configuration files and data of the nodes.</param>
+    /// <param name="onDisk">True to store data on disk, or false to keep data in memory.</param>
+    /// <param name="before">True to run the baseline build.</param>
+    /// <param name="watched">True to enable all monitoring features.</param>
     public static async Task<FirecloudServers> StartAsync(string folder, bool onDisk, bool before = false, bool watched = false)
     {
         var variable = before ? HostBeforeVariable : HostVariable;
         var host = Environment.GetEnvironmentVariable(variable);
         if (!File.Exists(host))
-            throw new SetupException($"{variable} is '{host}', which is no file; start the measurements by scripts/bench.sh.");
+            throw new SetupException($"{variable} is set to '{host}', but that file does not exist. Run the benchmarks with scripts/bench.sh.");
         var servers = new FirecloudServers(host, folder, onDisk, watched);
         try
         {
@@ -81,17 +85,17 @@ internal sealed class FirecloudServers : IAsyncDisposable
         }
     }
 
-    /// <summary>Kills the last node for good.</summary>
+    /// <summary>Kills the last node permanently.</summary>
     public async Task KillLastAsync()
     {
         await _servers[^1].DisposeAsync();
         _servers.RemoveAt(_servers.Count - 1);
     }
 
-    /// <summary>Starts a node that is to take a member's place; it waits for the cluster to say so.</summary>
-    /// <param name="place">The member's number.</param>
-    /// <param name="address">The node's own.</param>
-    /// <param name="respPort">Where it serves the Redis protocol.</param>
+    /// <summary>Starts a spare node that waits until a reconfiguration assigns it a member slot.</summary>
+    /// <param name="place">The index of the member that the spare node replaces.</param>
+    /// <param name="address">The address of the spare node.</param>
+    /// <param name="respPort">The Redis protocol port of the spare node.</param>
     public ServerProcess StartSpare(int place, string address, int respPort)
     {
         _servers.Add(_cluster.StartSpare(place, address, respPort));
@@ -106,7 +110,9 @@ internal sealed class FirecloudServers : IAsyncDisposable
     }
 }
 
-/// <summary>Clients of the .NET library: at most four of them with a socket each, shared by all callers.</summary>
+/// <summary>
+/// Accesses Firecloud through the .NET client library. All callers share at most four clients, each with its own socket.
+/// </summary>
 internal sealed class FirecloudLibrary(FirecloudServers nodes) : IPeer
 {
     private const int MostClients = 4;
@@ -161,14 +167,14 @@ internal sealed class FirecloudLibrary(FirecloudServers nodes) : IPeer
             }
             catch (Exception)
             {
-                done = false; // counted, and the load goes on
+                done = false; // The caller counts the failure, and the load continues.
             }
             call.End(done);
         }
     }
 }
 
-/// <summary>Clients of the Redis protocol, spread over some of the nodes.</summary>
+/// <summary>Accesses Firecloud over the Redis protocol, with connections distributed over the given ports.</summary>
 internal sealed class FirecloudResp(FirecloudServers nodes, int[] ports) : IRespPeer
 {
     private readonly RespLoop _loop = new();

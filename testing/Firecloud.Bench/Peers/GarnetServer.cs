@@ -6,8 +6,8 @@ using Firecloud.Testing;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>
-/// Garnet: one node, in memory, default settings. No copies, no disk: what a server of the Redis protocol in .NET can do on this
-/// machine.
+/// Runs one in-memory Garnet node with default settings. Without replication or disk writes, it shows what a .NET Redis protocol
+/// server can achieve on this machine.
 /// </summary>
 internal sealed class GarnetServer : IRespPeer
 {

@@ -1,5 +1,5 @@
-// GrowthBench.cs - how throughput and memory change with the number of keys, of clients, and with the size of values. Every store
-// runs alone: with ten million keys there would be no memory for all of them.
+// Measures how throughput and memory usage scale with the number of keys, the number of clients and the value size. Only one
+// store runs at a time, because the stores would not fit in memory together with ten million keys each.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -37,34 +37,36 @@ internal static class GrowthBench
     private static readonly TimeSpan Run = TimeSpan.FromSeconds(1);
 
     /// <summary>
-    /// A point over keys is measured longer: stores merge what was written in the background, and a second may lie wholly within
-    /// that.
+    /// The duration of a run in the key-count series. These runs are longer because a one-second run could fall entirely within a
+    /// background compaction.
     /// </summary>
     private static readonly TimeSpan KeysRun = TimeSpan.FromSeconds(10);
 
-    /// <summary>Free memory below which no store is filled further: below it the machine would begin to end processes.</summary>
+    /// <summary>
+    /// The minimum free memory. Preloading stops below this limit, so that the operating system does not kill processes.
+    /// </summary>
     private const long LeastFreeBytes = 4L << 30;
 
     public static Command Command()
     {
         var minutes = new Option<double>("--minutes")
         {
-            Description = "Time for filling each store with keys, 0.1 to 60; what does not fit into it is left out.",
+            Description = "Time limit in minutes for preloading each store (0.1 to 60). Key counts that are not reached in time are skipped.",
             DefaultValueFactory = _ => 4,
         };
         var only = new Option<string?>("--only")
         {
-            Description = $"Only these, separated by commas: {string.Join(", ", Contenders.Select(c => c.Id))}.",
+            Description = $"Comma-separated stores to measure: {string.Join(", ", Contenders.Select(c => c.Id))}.",
         };
         var over = new Option<string[]>("--over")
         {
-            Description = "Only over this; may be given twice. What is not measured stays as the last run left it.",
+            Description = "Dimension to vary (can be repeated). Other dimensions keep the results of the previous run.",
             DefaultValueFactory = _ => Overs,
         };
         over.AcceptOnlyFromAmong(Overs);
         var folder = ReportFolder.Option();
         minutes.Within(0.1, 60);
-        var command = new Command("growth", "Throughput and memory over keys, clients and sizes of values, as plots.")
+        var command = new Command("growth", "Plot throughput and memory usage against key count, client count and value size.")
         {
             minutes,
             only,
@@ -105,7 +107,7 @@ internal static class GrowthBench
                 await using var arena = new Arena();
                 await ClientsAndSizesAsync(await arena.TurnToAsync(contender), contender, over, points);
             }
-            Write(points, report); // what is measured is kept, whatever comes
+            Write(points, report); // Save after each store, so that a later failure does not lose these results.
         }
         return 0;
     }
@@ -119,24 +121,24 @@ internal static class GrowthBench
         {
             const int step = 20_000;
             clock.Start();
-            var why = "no more time";
+            var why = "time limit reached";
             while (filled < keys && clock.Elapsed < fill)
             {
                 var count = Math.Min(step, keys - filled);
                 if (FreeBytes < LeastFreeBytes)
-                    why = "no more memory";
+                    why = "not enough free memory";
                 else if (await TryFillAsync(peer, filled, count, new Workload().Bytes) is { } refused)
                     why = refused;
                 else
                     filled += count;
-                if (filled < keys && why != "no more time")
+                if (filled < keys && why != "time limit reached")
                     break;
             }
             clock.Stop();
             if (filled < keys)
             {
                 Say(
-                    $"{contender.Title}: {filled:n0} keys after {clock.Elapsed.TotalMinutes:f1} minutes, {why}; {keys:n0} are left out"
+                    $"{contender.Title}: loaded {filled:n0} keys in {clock.Elapsed.TotalMinutes:f1} minutes ({why}); skipping the run with {keys:n0} keys"
                 );
                 return;
             }
@@ -159,7 +161,7 @@ internal static class GrowthBench
             var keys = Math.Clamp((100 << 20) / bytes, 64, 10_000);
             if (await TryFillAsync(peer, 0, keys, bytes) is { } refused)
             {
-                Say($"{contender.Title}: {bytes:n0} bytes are left out, {refused}");
+                Say($"{contender.Title}: skipping the run with {bytes:n0}-byte values. {refused}");
                 continue;
             }
             await MeasureAsync(
@@ -187,7 +189,7 @@ internal static class GrowthBench
             CultureInfo.InvariantCulture
         );
 
-    // Null, or why the store takes no more.
+    // Returns null on success, or the error message if the store rejects further writes.
     private static async Task<string?> TryFillAsync(IPeer peer, int first, int count, int bytes)
     {
         try
@@ -218,8 +220,8 @@ internal static class GrowthBench
         }
     }
 
-    // Code is compiled anew in the background long after the load that made it worth while: with one client nothing else would be
-    // seen.
+    // Waits until the servers are idle. Tiered JIT compilation continues in the background long after a load ends, and would
+    // dominate a single-client measurement.
     private static async Task UntilIdleAsync(IPeer peer)
     {
         var clock = Stopwatch.StartNew();
@@ -255,7 +257,7 @@ internal static class GrowthBench
             );
             var what = gets == 0 ? PutsPerSecond : GetsPerSecond;
             Say(
-                $"{contender.Title, -28} {x, 10:n0} {over, -7} {measured.PerSecond, 9:n0} {what}{(measured.NotDone > 0 ? $", {measured.NotDone} NOT DONE" : "")}"
+                $"{contender.Title, -28} {x, 10:n0} {over, -7} {measured.PerSecond, 9:n0} {what}{(measured.NotDone > 0 ? $", {measured.NotDone} FAILED" : "")}"
             );
             points.Add(Of($"{what} over {over}", contender, x, measured.PerSecond));
         }
@@ -284,8 +286,8 @@ internal static class GrowthBench
                 file,
                 new Plot(
                     title,
-                    over[1] == OverBytes ? "bytes of a value" : over[1],
-                    over[0] == "memory" ? "MiB of all servers" : over[0],
+                    over[1] == OverBytes ? "value size in bytes" : over[1],
+                    over[0] == "memory" ? "total memory of all servers, MiB" : over[0],
                     [.. lines]
                 ).ToSvg()
             );
@@ -294,7 +296,7 @@ internal static class GrowthBench
         var commits = points.All.Select(p => p.Commit).Distinct();
         text.Append(
             CultureInfo.InvariantCulture,
-            $"\nLast run: {ReportFolder.Machine}. Curves of {string.Join(", ", commits)}. The numbers: [growth.tsv]({folder.Link(Table)}).\n"
+            $"\nLast run: {ReportFolder.Machine}. Measured commits: {string.Join(", ", commits)}. Raw data: [growth.tsv]({folder.Link(Table)}).\n"
         );
         folder.Show("growth", text.ToString());
     }

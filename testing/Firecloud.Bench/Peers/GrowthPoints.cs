@@ -1,19 +1,19 @@
-// GrowthPoints.cs - the figures of growth, kept in a file from run to run: a run of some stores, or over keys alone, replaces
-// those curves and leaves the others. All of them in one run take an hour.
+// The results of the growth benchmark persist in a file, because a complete run takes an hour. A partial run replaces only the
+// curves that it measures.
 using System.Globalization;
 using System.Text;
 
 namespace Firecloud.Bench.Peers;
 
 /// <summary>One measured point of a curve.</summary>
-/// <param name="Series">What grows, and what is shown of it: one plot.</param>
-/// <param name="Contender">Id of the store.</param>
-/// <param name="X">Keys, clients or bytes.</param>
-/// <param name="Y">Operations per second, or MiB of memory.</param>
-/// <param name="Commit">Of what was measured.</param>
+/// <param name="Series">The name of the plot, which consists of the metric and the varied dimension.</param>
+/// <param name="Contender">The ID of the measured store.</param>
+/// <param name="X">The key count, client count or value size in bytes.</param>
+/// <param name="Y">The throughput in operations per second, or the memory usage in MiB.</param>
+/// <param name="Commit">The Git commit that was measured.</param>
 internal sealed record GrowthPoint(string Series, string Contender, double X, double Y, string Commit);
 
-/// <summary>All points that are shown.</summary>
+/// <summary>The data points of all growth plots, from this run and from earlier runs.</summary>
 internal sealed class GrowthPoints
 {
     private const string Titles = "series\tstore\tx\ty\tcommit";
@@ -23,8 +23,10 @@ internal sealed class GrowthPoints
 
     private GrowthPoints(List<GrowthPoint> kept) => _kept = kept;
 
-    /// <summary>Reads what earlier runs wrote.</summary>
-    /// <param name="table">The file's text, or null where there is none; one of another form counts as none.</param>
+    /// <summary>Parses the results of earlier runs.</summary>
+    /// <param name="table">
+    /// The contents of the results file, or null if the file does not exist. A file with a different header is ignored.
+    /// </param>
     public static GrowthPoints Read(string? table)
     {
         var lines = (table ?? "").Split('\n').SkipWhile(l => l.StartsWith('#')).ToList();
@@ -39,18 +41,18 @@ internal sealed class GrowthPoints
         ]);
     }
 
-    /// <summary>Adds a point of this run. The first of a curve displaces the curve of earlier runs.</summary>
+    /// <summary>Adds a point from this run and discards the points that earlier runs recorded for the same curve.</summary>
     public void Add(GrowthPoint point)
     {
         _kept.RemoveAll(p => p.Series == point.Series && p.Contender == point.Contender);
         _new.Add(point);
     }
 
-    /// <summary>What earlier runs left and this one found.</summary>
+    /// <summary>Gets the retained points of earlier runs, followed by the points of this run.</summary>
     public IEnumerable<GrowthPoint> All => _kept.Concat(_new);
 
-    /// <summary>As a file.</summary>
-    /// <param name="machine">Where it was measured.</param>
+    /// <summary>Formats all points as tab-separated values.</summary>
+    /// <param name="machine">The description of the benchmark machine.</param>
     public string ToTable(string machine)
     {
         var text = new StringBuilder("# ").Append(machine).Append('\n').Append(Titles).Append('\n');

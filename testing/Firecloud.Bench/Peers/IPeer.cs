@@ -4,23 +4,23 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>A store that runs, and how clients reach it.</summary>
+/// <summary>A running store under test, together with the client used to access it.</summary>
 internal interface IPeer : IAsyncDisposable
 {
-    /// <summary>The processes that serve; none where they are threads of this one.</summary>
+    /// <summary>Gets the server processes. The list is empty if the store runs inside this process.</summary>
     IReadOnlyList<ServerProcess> Servers { get; }
 
-    /// <summary>Puts under way while the store is filled.</summary>
+    /// <summary>Gets the number of puts to keep in flight while the store is preloaded.</summary>
     int FillDepth => 1024;
 
-    /// <summary>Opens connections, which are closed together.</summary>
+    /// <summary>Opens the given number of client connections.</summary>
     Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data);
 }
 
-/// <summary>A store that any client of Redis can ask.</summary>
+/// <summary>A store under test that supports the Redis protocol.</summary>
 internal interface IRespPeer : IPeer
 {
-    /// <summary>Ports on this machine over which its clients are spread.</summary>
+    /// <summary>Gets the local ports over which client connections are distributed.</summary>
     int[] Ports { get; }
 }
 
@@ -28,8 +28,8 @@ internal static class Patience
 {
     private static readonly TimeSpan Most = TimeSpan.FromSeconds(60);
 
-    /// <summary>Waits until servers are ready.</summary>
-    /// <exception cref="SetupException">One has ended, or it takes more than a minute.</exception>
+    /// <summary>Polls a readiness check until it returns true.</summary>
+    /// <exception cref="SetupException">A server exited, or the servers were not ready within one minute.</exception>
     public static async Task UntilAsync(string what, IEnumerable<ServerProcess> servers, Func<Task<bool>> ready)
     {
         var clock = Stopwatch.StartNew();
@@ -42,13 +42,13 @@ internal static class Patience
             }
             catch (Exception e) when (e is not SetupException && clock.Elapsed < Most)
             {
-                // Not yet.
+                // Errors are expected while the servers start, so the check is retried.
             }
             if (servers.FirstOrDefault(s => !s.IsRunning) is { } ended)
-                throw new SetupException($"{what}: a server has ended.\n{ended.LastWords}");
+                throw new SetupException($"{what}: a server process exited.\n{ended.LastWords}");
             if (clock.Elapsed > Most)
                 throw new SetupException(
-                    $"{what}: not ready within {Most.TotalSeconds} s.\n{servers.FirstOrDefault()?.LastWords}"
+                    $"{what}: the servers were not ready within {Most.TotalSeconds} s.\n{servers.FirstOrDefault()?.LastWords}"
                 );
             await Task.Delay(50);
         }

@@ -5,22 +5,22 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>Four nodes that scripts/launch.sh has just started.</summary>
+/// <summary>A four-node cluster started by scripts/launch.sh, used for cold-start measurements.</summary>
 internal sealed class LaunchedServers(ProcessCluster cluster, int[] respPorts, int nodesAsked, Stopwatch sinceLaunch) : IRespPeer
 {
     private const int Nodes = 4;
 
     private readonly RespLoop _loop = new();
 
-    /// <summary>The list is empty, because the script's nodes are not children of this process.</summary>
+    /// <summary>Gets an empty list, because the script's nodes are not children of this process.</summary>
     public IReadOnlyList<ServerProcess> Servers => [];
 
     public int[] Ports => respPorts[..nodesAsked];
 
-    /// <summary>The UDP address of each node.</summary>
+    /// <summary>Gets the UDP address of each node.</summary>
     public IEnumerable<string> Addresses => cluster.Addresses;
 
-    /// <summary>Runs the script.</summary>
+    /// <summary>Starts the cluster by running scripts/launch.sh.</summary>
     /// <param name="nodesAsked">The number of nodes over which the clients are spread.</param>
     /// <exception cref="SetupException">The script failed.</exception>
     public static async Task<LaunchedServers> StartAsync(int nodesAsked)

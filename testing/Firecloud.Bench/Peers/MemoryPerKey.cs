@@ -3,15 +3,17 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>What the memory of all servers grows by with every key.</summary>
+/// <summary>Measures how much the total memory usage of all servers grows per key.</summary>
 internal static class MemoryPerKey
 {
-    /// <summary>Puts keys until there are enough or the time is up.</summary>
-    /// <param name="peer">A store that has been in use, so that what it takes anyway it has taken.</param>
-    /// <param name="first">The first key, above all others in use.</param>
-    /// <param name="most">Keys to put.</param>
-    /// <param name="time">Most time to take.</param>
-    /// <returns>Keys put, and bytes of memory of all servers together for each.</returns>
+    /// <summary>Writes new keys until the key limit or the time limit is reached, and measures the memory growth.</summary>
+    /// <param name="peer">
+    /// The store to measure. The store must be warmed up, so that its fixed memory overhead is already allocated.
+    /// </param>
+    /// <param name="first">The index of the first new key, which must be above all keys in use.</param>
+    /// <param name="most">The maximum number of keys to write.</param>
+    /// <param name="time">The time limit.</param>
+    /// <returns>The number of keys written, and the total resident memory growth of all servers in bytes per key.</returns>
     public static async Task<(int Keys, double Bytes)> MeasureAsync(IPeer peer, int first, int most, TimeSpan time)
     {
         var before = Resident(peer);

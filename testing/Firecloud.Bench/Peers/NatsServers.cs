@@ -8,8 +8,8 @@ using NATS.Client.KeyValueStore;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>
-/// NATS: three servers, a bucket with three replicas on disk. A put is answered when two have taken it, which they sync in their
-/// own time; a get is answered by any one of them, and may be old.
+/// Runs three NATS servers with a file-backed bucket that has three replicas. A put is acknowledged when two replicas have
+/// received it, before they sync to disk. Any replica can serve a get, so reads may be stale.
 /// </summary>
 internal sealed class NatsServers : IPeer
 {
@@ -62,7 +62,10 @@ internal sealed class NatsServers : IPeer
         }
     }
 
-    /// <summary>At most six clients, a TCP connection each, spread over the servers and shared by the callers.</summary>
+    /// <summary>
+    /// Creates connections that share at most six NATS clients. Each client has one TCP connection, and the clients are
+    /// distributed over the servers.
+    /// </summary>
     public async Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
         while (_clients.Count < Math.Min(connections, MostClients))
@@ -126,7 +129,7 @@ internal sealed class NatsServers : IPeer
             }
             catch (NatsException e)
             {
-                (done, call.Why) = (false, e.Message); // counted, and the load goes on
+                (done, call.Why) = (false, e.Message); // The caller counts the failure, and the load continues.
             }
             call.End(done);
         }

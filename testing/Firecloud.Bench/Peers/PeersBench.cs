@@ -1,5 +1,5 @@
-// PeersBench.cs - Firecloud beside etcd and Redis on this machine: the same loads, by turns, medians of some rounds. Ratios
-// first.
+// Compares Firecloud with etcd, Redis and other stores on this machine. All stores run the same workloads in alternating order,
+// and the report shows the median of several rounds.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -38,7 +38,8 @@ internal static class PeersBench
         Contender.Garnet,
     ];
 
-    // By a client that nobody here wrote: at one node and at all, right after a launch and warm.
+    // These metrics use redis-benchmark as an independent client. They cover one node and all nodes, both warm and after a cold
+    // start.
     private static readonly Figure[] ByRedisBenchmark =
     [
         .. from contender in (Contender[])[Contender.DiskOwner, Contender.DiskResp, Contender.Garnet]
@@ -51,18 +52,18 @@ internal static class PeersBench
 
     public static Command Command()
     {
-        var seconds = new Option<double?>("--seconds") { Description = "Time of each run, 0.2 to 60; 3, or 0.8 with --quick." };
-        var rounds = new Option<int>("--rounds") { Description = "Runs of each, 1 to 99.", DefaultValueFactory = _ => 3 };
-        var quick = new Option<bool>("--quick") { Description = "Puts and gets only, in under five minutes." };
+        var seconds = new Option<double?>("--seconds") { Description = "Duration of each run in seconds (0.2 to 60). The default is 3, or 0.8 with --quick." };
+        var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 3 };
+        var quick = new Option<bool>("--quick") { Description = "Measure only puts and gets, which takes less than five minutes." };
         var only = new Option<string?>("--only")
         {
             Description =
-                $"Only these, separated by commas; writes nothing without --out: {string.Join(", ", Contender.All.Select(c => c.Id))}.",
+                $"Comma-separated stores to measure: {string.Join(", ", Contender.All.Select(c => c.Id))}. No files are written unless --out is given.",
         };
         var folder = ReportFolder.Option();
         seconds.Within(0.2, 60);
         rounds.Within(1, 99);
-        var command = new Command("peers", "Firecloud, etcd and Redis under the same loads, by turns.")
+        var command = new Command("peers", "Compare Firecloud with etcd, Redis and other stores under the same workloads.")
         {
             seconds,
             rounds,
@@ -112,7 +113,7 @@ internal static class PeersBench
             memory,
             string.Create(
                 CultureInfo.InvariantCulture,
-                $"medians of {rounds} runs of {time.TotalSeconds:0.#} s (lowest–highest); {DiskSync.Since(before)}; {ReportFolder.Machine}"
+                $"medians of {rounds} runs of {time.TotalSeconds:0.#} s (min–max in parentheses); {DiskSync.Since(before)}; {ReportFolder.Machine}"
             )
         );
         report.Print();
@@ -163,7 +164,7 @@ internal static class PeersBench
 
     private static IEnumerable<Event> Further()
     {
-        // Of the last two puts and gets are enough.
+        // NATS and Garnet are measured only with the basic put and get workloads.
         Contender[] all = [.. Durable, .. InMemory.Except([Contender.Nats, Contender.Garnet])];
         yield return new Event(
             new Workload
@@ -224,7 +225,7 @@ internal static class PeersBench
     }
 }
 
-/// <summary>Ends a measurement that can't be made with a sentence and exit code 2.</summary>
+/// <summary>Runs a benchmark and converts a setup failure into an error message and exit code 2.</summary>
 internal static class Guard
 {
     public static async Task<int> RunAsync(Func<Task<int>> measure)

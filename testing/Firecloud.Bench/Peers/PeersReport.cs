@@ -5,7 +5,7 @@ using Firecloud.Bench.Report;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>What a comparison showed: ratios first, then figures, as text, Markdown, a table of numbers and plots.</summary>
+/// <summary>Formats the results of a comparison as console text, Markdown tables, a TSV file and plots.</summary>
 internal sealed class PeersReport(
     IReadOnlyList<Result> results,
     IReadOnlyDictionary<Figure, List<double>> figures,
@@ -16,24 +16,24 @@ internal sealed class PeersReport(
     private (string Title, Table Table)[] Tables =>
         [
             (
-                "Operations per second, Firecloud's to the other's: above 1 Firecloud does more.",
+                "Throughput of Firecloud relative to each other store. A ratio above 1 means that Firecloud is faster.",
                 RatioTable.Of(results, m => m.PerSecond)
             ),
             (
-                "CPU time of all servers per operation, Firecloud's to the other's: below 1 Firecloud takes less.",
+                "Server CPU time per operation of Firecloud relative to each other store. A ratio below 1 means that Firecloud uses less CPU.",
                 RatioTable.Of(results, m => m.Cpu)
             ),
             ("Operations per second.", RatioTable.Absolute(results, r => r.PerSecond.Shown)),
             (
-                "Median and 99th percentile of an operation's time, ms.",
+                "Latency in ms (median, 99th percentile).",
                 RatioTable.Absolute(results, r => Shown($"{r.Measured.P50 / 1000:f2}, {r.Measured.P99 / 1000:f1}"))
             ),
             (
-                "CPU time per operation, µs: all servers, and the load itself.",
+                "CPU time per operation in µs (all servers, load generator).",
                 RatioTable.Absolute(results, r => Shown($"{r.Measured.Cpu:f0}, {r.Measured.ClientCpu:f0}"))
             ),
-            ("By redis-benchmark, a client that nobody here wrote.", Rounds.Table(figures)),
-            ("Memory of all servers together, growth by new keys of 16 B with values of 100 B.", MemoryTable()),
+            ("Results measured with redis-benchmark as an independent client.", Rounds.Table(figures)),
+            ("Growth of the total memory usage of all servers per new key (16 B keys, 100 B values).", MemoryTable()),
         ];
 
     public void Print()
@@ -43,13 +43,13 @@ internal sealed class PeersReport(
         foreach (var failed in results.Where(r => r.Measured.NotDone > 0))
         {
             Console.WriteLine(
-                $"{RatioTable.Name(failed.Workload)}: {failed.Contender.Title}: {failed.Measured.NotDone} operations were NOT DONE."
+                $"{RatioTable.Name(failed.Workload)}: {failed.Contender.Title}: {failed.Measured.NotDone} operations FAILED."
             );
         }
         Console.WriteLine(conditions);
     }
 
-    /// <summary>Writes figures and plots and shows them in the page.</summary>
+    /// <summary>Writes the TSV file and the plots, and updates the report section of the benchmarks page.</summary>
     public void Write(ReportFolder folder, string name)
     {
         folder.Write($"{name}.tsv", Figures());
@@ -63,7 +63,7 @@ internal sealed class PeersReport(
         }
         text.Append(
             CultureInfo.InvariantCulture,
-            $"\n{char.ToUpperInvariant(conditions[0])}{conditions[1..]}. The numbers: [{name}.tsv]({folder.Link($"{name}.tsv")}).\n"
+            $"\n{char.ToUpperInvariant(conditions[0])}{conditions[1..]}. Raw data: [{name}.tsv]({folder.Link($"{name}.tsv")}).\n"
         );
         folder.Show(name, text.ToString());
     }
@@ -93,13 +93,13 @@ internal sealed class PeersReport(
 
     private Table MemoryTable()
     {
-        var table = new Table("", "bytes per key", "keys put");
+        var table = new Table("", "bytes per key", "keys written");
         foreach (var (contender, keys, bytes) in memory)
             table.Add(contender.Title.Replace(", RESP", "", StringComparison.Ordinal), Shown($"{bytes:n0}"), Shown($"{keys:n0}"));
         return table;
     }
 
-    // Throughput over clients, of plain puts and gets: one plot for what is durable, one for what is in memory.
+    // Plots put and get throughput against the number of clients, separately for durable and in-memory stores.
     private IEnumerable<(string File, Plot Plot)> Plots(string name)
     {
         foreach (var durable in (bool[])[true, false])

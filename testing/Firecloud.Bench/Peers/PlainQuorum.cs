@@ -8,12 +8,14 @@ using Firecloud.Testing;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>
-/// The limit: plain datagrams, as many as one write takes. From a client to one of four nodes, from it to the three others and
-/// back, and at two answers back to the client. No keys, no actors, no encoding, no repetition, nothing kept; each node is a
-/// thread of this process.
+/// A baseline that sends only the datagrams of one replicated write. The client sends a request to one of four nodes, which
+/// forwards it to the other three and replies after two responses. There are no keys, actors, serialization, retransmissions or
+/// storage. Each node is a thread in this process.
 /// </summary>
-/// <remarks>A datagram: kind, client's call (8 B), then the value on the way out. Where one is lost, because a buffer was full,
-/// its call is not done.</remarks>
+/// <remarks>
+/// A datagram contains the message kind (1 byte), the call ID (8 bytes) and, in requests, the value. A call fails if a datagram
+/// that it needs is lost because a socket buffer is full.
+/// </remarks>
 internal sealed class PlainQuorum : IPeer
 {
     private const int Nodes = 4;

@@ -4,10 +4,10 @@ using Firecloud.Bench.Report;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>Ours against another's.</summary>
+/// <summary>A Firecloud configuration and the other store that it is compared with.</summary>
 internal sealed record Pairing(string Title, Contender Ours, Contender Theirs);
 
-/// <summary>The tables of a comparison.</summary>
+/// <summary>Builds the tables of a comparison report.</summary>
 internal static class RatioTable
 {
     public static readonly Pairing[] Pairings =
@@ -20,7 +20,9 @@ internal static class RatioTable
         new("in memory, RESP : Garnet", Contender.MemoryResp, Contender.Garnet),
     ];
 
-    /// <summary>One figure of ours to the other's in every event, for those of which both were measured.</summary>
+    /// <summary>
+    /// Builds a table with the ratio of Firecloud's metric to the other store's metric, for each workload that both stores ran.
+    /// </summary>
     public static Table Of(IReadOnlyList<Result> results, Func<Measured, double> figure)
     {
         Pairing[] shown =
@@ -33,7 +35,7 @@ internal static class RatioTable
         return table;
     }
 
-    /// <summary>A figure of every contender in every event.</summary>
+    /// <summary>Builds a table with the absolute value of a metric for each contender and workload.</summary>
     public static Table Absolute(IReadOnlyList<Result> results, Func<Result, string> shown)
     {
         Contender[] contenders = [.. Contender.All.Where(c => results.Any(r => r.Contender == c))];
@@ -45,18 +47,18 @@ internal static class RatioTable
         return table;
     }
 
-    /// <summary>What a load is, in words.</summary>
+    /// <summary>Returns a human-readable description of a workload.</summary>
     public static string Name(Workload w)
     {
         var name = string.Create(CultureInfo.InvariantCulture, $"{w.Mix}, {w.Clients} client{(w.Clients > 1 ? "s" : "")}");
         if (w.Depth > 1)
-            name += string.Create(CultureInfo.InvariantCulture, $", pipelined by {w.Depth}");
+            name += string.Create(CultureInfo.InvariantCulture, $", pipeline depth {w.Depth}");
         if (w.Bytes != new Workload().Bytes)
             name += string.Create(CultureInfo.InvariantCulture, $", {w.Bytes:n0} B");
         if (w.Skew > 0)
             name += string.Create(CultureInfo.InvariantCulture, $", Zipf {w.Skew}");
         if (w.Rate > 0)
-            name += string.Create(CultureInfo.InvariantCulture, $", {w.Rate:n0}/s begun");
+            name += string.Create(CultureInfo.InvariantCulture, $", fixed rate {w.Rate:n0}/s");
         return name;
     }
 

@@ -5,17 +5,20 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>What of its safety Redis is asked for; none of it makes it linearizable.</summary>
+/// <summary>The durability and replication mode of Redis. No mode makes Redis linearizable.</summary>
 internal enum RedisSafety
 {
-    /// <summary>appendfsync always on all three, and WAIT 2 after each write: on three disks before it is answered.</summary>
+    /// <summary>
+    /// All three servers use "appendfsync always", and the client sends WAIT 2 after each write so that the write reaches both
+    /// replicas.
+    /// </summary>
     SyncedAndWaited,
 
-    /// <summary>In memory, replicas follow in their time.</summary>
+    /// <summary>Data is kept in memory and replicated asynchronously.</summary>
     Asynchronous,
 }
 
-/// <summary>Redis: a master and two replicas.</summary>
+/// <summary>Runs a Redis master with two replicas.</summary>
 internal sealed class RedisServers : IRespPeer
 {
     private const int Replicas = 2;
@@ -53,7 +56,8 @@ internal sealed class RedisServers : IRespPeer
                     "",
                     "--repl-diskless-sync-delay",
                     "0",
-                    "--repl-timeout", // they stand still while others are measured
+                    // The timeout is long because the servers are paused while other stores are measured.
+                    "--repl-timeout",
                     "3600",
                 ];
                 arguments.AddRange(

@@ -1,5 +1,5 @@
-// ReplaceBench.cs - a dead node's place is given to a new machine while clients write: how long it takes until that has
-// everything, and how much of their pace the clients keep.
+// Replaces a failed node with a new node under write load. The benchmark measures the duration of the state transfer and its
+// effect on client throughput.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -22,18 +22,18 @@ internal static class ReplaceBench
     {
         var keys = new Option<int>("--keys")
         {
-            Description = "Keys to take over, 1000 to 100000000.",
+            Description = "Number of keys to transfer (1000 to 100000000).",
             DefaultValueFactory = _ => 1_000_000,
         };
         var clients = new Option<int>("--clients")
         {
-            Description = "Clients that put meanwhile, 1 to 1000.",
+            Description = "Number of clients that write during the transfer (1 to 1000).",
             DefaultValueFactory = _ => 16,
         };
-        var memory = new Option<bool>("--memory") { Description = "In memory instead of on disk." };
+        var memory = new Option<bool>("--memory") { Description = "Use in-memory storage instead of disk storage." };
         keys.Within(1000, 100_000_000);
         clients.Within(1, 1000);
-        var command = new Command("replace", "A dead node is replaced by a new one while clients write.")
+        var command = new Command("replace", "Measure the replacement of a failed node under write load.")
         {
             keys,
             clients,
@@ -52,12 +52,12 @@ internal static class ReplaceBench
         await using var servers = await FirecloudServers.StartAsync(folder.Path, onDisk);
         await using var peer = new FirecloudResp(servers, servers.RespPorts[..Place]);
         var load = new Workload { Keys = keys, Clients = clients };
-        Say($"{keys:n0} keys with values of {load.Bytes} B are put …");
+        Say($"Preloading {keys:n0} keys with {load.Bytes} B values…");
         await Filler.FillAsync(peer, 0, keys, load.Bytes);
 
         await servers.KillLastAsync();
         var before = await LoadRun.RunAsync(peer, load, Step, Before, seed: 1);
-        Say($"before: {Shown(before)}, with node {Place} dead");
+        Say($"before: {Shown(before)}, with node {Place} down");
 
         var (address, respPort) = (
             string.Create(CultureInfo.InvariantCulture, $"127.0.0.1:{FreePorts.Udp(1)[0]}"),
@@ -65,7 +65,9 @@ internal static class ReplaceBench
         );
         var spare = servers.StartSpare(Place, address, respPort);
         await Patience.UntilAsync("The new node", [spare], async () => await StatusAsync(respPort) is { State: "waiting" });
-        await Task.Delay(Before, stop); // it is another machine in truth, whose start costs the others nothing
+        // Let the spare node finish starting. In production it runs on another machine, so its startup does not use the CPU of
+        // the other nodes.
+        await Task.Delay(Before, stop);
         var clock = Stopwatch.StartNew();
         var answer = await RespClient.AskOnceAsync(
             servers.RespPorts[0],
@@ -90,10 +92,10 @@ internal static class ReplaceBench
         var after = await LoadRun.RunAsync(peer, load, Step, Before, seed: 1000);
         Say($"after:  {Shown(after)}");
         Say(
-            $"{keys:n0} keys were taken over in {seconds:f1} s, {taken / 1e6:n0} MB came to the new node, which held {mostBytes / 1e6:n0} MB of memory at most."
+            $"Transferred {keys:n0} keys in {seconds:f1} s. The new node received {taken / 1e6:n0} MB, and its peak memory usage was {mostBytes / 1e6:n0} MB."
         );
         Say(
-            $"Clients kept {during.PerSecond / before.PerSecond:f2} of their puts (at least 0.75 are wanted); {ReportFolder.Machine}"
+            $"Put throughput during the transfer was {during.PerSecond / before.PerSecond:f2} of the baseline (target: at least 0.75); {ReportFolder.Machine}"
         );
         return 0;
 
@@ -111,12 +113,12 @@ internal static class ReplaceBench
 
     private static async Task<NodeStatus> StatusAsync(int port) =>
         NodeStatus.FromJson((await RespClient.AskOnceAsync(port, "FIRECLOUD.STATUS")).Bytes)
-        ?? throw new SetupException("FIRECLOUD.STATUS answered nothing.");
+        ?? throw new SetupException("FIRECLOUD.STATUS returned an empty response.");
 
     private static string Shown(in Measured measured) =>
         string.Create(
             CultureInfo.InvariantCulture,
-            $"{measured.PerSecond, 6:n0} puts/s, median {measured.P50 / 1000:f1} ms, 99 % {measured.P99 / 1000:f1} ms, {measured.NotDone} not done"
+            $"{measured.PerSecond, 6:n0} puts/s, median {measured.P50 / 1000:f1} ms, p99 {measured.P99 / 1000:f1} ms, {measured.NotDone} failed"
         );
 
     private static void Say(FormattableString line) => Console.WriteLine(line.ToString(CultureInfo.InvariantCulture));

@@ -5,23 +5,21 @@ using Firecloud.Bench.Report;
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>Measures figures by turns: in each round every one once, another contender first.</summary>
-/// <param name="arena">Where the stores run.</param>
+/// <summary>Measures each metric once per round, and rotates the order of the contenders between rounds.</summary>
+/// <param name="arena">The manager that starts and pauses the stores.</param>
 internal sealed class Rounds(Arena arena)
 {
     private readonly Dictionary<Figure, List<double>> _measured = [];
 
-    /// <summary>
-    /// How long a store is under its loads before the first round: code is compiled again while it is in use.
-    /// </summary>
+    /// <summary>Gets the duration of the warm-up load before the first round, which lets tiered JIT compilation finish.</summary>
     public TimeSpan WarmUp { get; init; } = TimeSpan.FromSeconds(30);
 
-    /// <summary>Runs all rounds; what is not installed is left out.</summary>
-    /// <param name="figures">What is measured.</param>
-    /// <param name="rounds">How many.</param>
-    /// <param name="time">Of one run.</param>
-    /// <param name="stop">Ends after the round in which it is cancelled.</param>
-    /// <returns>What each figure was in each round.</returns>
+    /// <summary>Runs all rounds, skipping the metrics whose required programs are not installed.</summary>
+    /// <param name="figures">The metrics to measure.</param>
+    /// <param name="rounds">The number of rounds.</param>
+    /// <param name="time">The duration of one run.</param>
+    /// <param name="stop">A token that stops the benchmark after the current round.</param>
+    /// <returns>The value of each metric in each round.</returns>
     public async Task<IReadOnlyDictionary<Figure, List<double>>> RunAsync(
         IEnumerable<Figure> figures,
         int rounds,
@@ -31,7 +29,8 @@ internal sealed class Rounds(Arena arena)
     {
         foreach (var figure in Installed.Choose([.. figures.Distinct()], f => [f.Needs, f.Contender.Needs]))
             _measured.Add(figure, []);
-        // The load's own clients are to be warm too when they ask a store that has just been started.
+        // Warm up with a long-running etcd cluster, so that the client code is already compiled when the etcd cold start is
+        // measured.
         var contenders = _measured.Keys.Select(f => f.Contender).Distinct().ToList();
         foreach (var contender in contenders.Select(c => c == Contender.FreshEtcd ? Contender.Etcd : c).Distinct())
         {
@@ -48,10 +47,10 @@ internal sealed class Rounds(Arena arena)
         return _measured;
     }
 
-    /// <summary>Medians with lowest and highest.</summary>
+    /// <summary>Builds a table with the median, minimum and maximum of each metric.</summary>
     public static Table Table(IReadOnlyDictionary<Figure, List<double>> measured)
     {
-        var table = new Table("figure", "of", "measured");
+        var table = new Table("metric", "store", "measured");
         foreach (var (figure, runs) in measured)
             table.Add(figure.Title, figure.Contender.Title, Spread.Of(runs).Shown);
         return table;
@@ -59,7 +58,7 @@ internal sealed class Rounds(Arena arena)
 
     private async Task WarmAsync(Contender contender, TimeSpan time)
     {
-        Say($"starting and warming: {contender.Title}");
+        Say($"Starting and warming up {contender.Title}");
         var peer = await arena.TurnToAsync(contender);
         await FillAsync(peer);
         var loads = _measured.Keys.Where(f => f.Contender == contender && !f.Once).ToList();
@@ -78,7 +77,8 @@ internal sealed class Rounds(Arena arena)
         if (due.Count == 0)
             return;
         var peer = await arena.TurnToAsync(contender);
-        // An owner that stood still looks each key up again. Without this every round would measure the seconds after a failure.
+        // Preload first, because a shard owner that was paused must run Prepare again for each key. Otherwise every round would
+        // measure failover performance.
         if (!contender.Alone)
             await FillAsync(peer);
         foreach (var (figure, runs) in due)

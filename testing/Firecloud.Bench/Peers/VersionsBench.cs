@@ -1,8 +1,7 @@
-// VersionsBench.cs - two builds of the store side by side: whether a change made it slower. The clients are of this build for
-// both.
+// Runs two builds side by side to detect performance regressions. Both builds are measured with the client of the current build.
 //
-// Equal processes differ by some percent from start to start, for as long as they run: the compiler decides by what it sees
-// first. So both are started anew several times, and what counts is the median of the starts.
+// Identical processes differ by a few percent from one start to the next, because the JIT compiler optimizes for the calls that
+// it profiles first. The benchmark therefore restarts both builds several times and reports the median.
 using System.CommandLine;
 using System.Globalization;
 using Firecloud.Bench.Load;
@@ -11,27 +10,27 @@ using Pair = (string Other, Firecloud.Bench.Peers.Contender Now, Firecloud.Bench
 
 namespace Firecloud.Bench.Peers;
 
-/// <summary>Compares this build with another commit's.</summary>
+/// <summary>Compares the performance of the current build with a baseline build from another commit.</summary>
 internal static class VersionsBench
 {
     public static Command Command() =>
         Command(
             "versions",
-            "This build beside another commit's, by turns.",
+            "Compare the current build with a baseline build from another commit.",
             ("before", Contender.MemoryLibrary, Contender.MemoryBefore),
             ("before", Contender.DiskLibrary, Contender.DiskBefore),
             [1, 64, 256],
             new Plan(5, TimeSpan.FromSeconds(1))
         );
 
-    /// <summary>What it costs to be watched.</summary>
-    /// <remarks>Who watches comes every five seconds, so a shorter run shows more or less than its share.</remarks>
+    /// <summary>Creates the command that measures the overhead of monitoring.</summary>
+    /// <remarks>Metrics are scraped every five seconds, so shorter runs overestimate or underestimate the overhead.</remarks>
     public static Command TelemetryCommand() =>
         Command(
             "telemetry",
-            "Nodes whose metrics, traces and page are on and in use, beside the same with all of it off, by turns.",
-            ("all off", Contender.MemoryWatched, Contender.MemoryLibrary),
-            ("all off", Contender.DiskWatched, Contender.DiskLibrary),
+            "Compare nodes that serve metrics, traces and the status page with nodes that have monitoring disabled.",
+            ("unmonitored", Contender.MemoryWatched, Contender.MemoryLibrary),
+            ("unmonitored", Contender.DiskWatched, Contender.DiskLibrary),
             [64],
             new Plan(5, TimeSpan.FromSeconds(6), Warm: TimeSpan.FromSeconds(30))
         );
@@ -40,25 +39,25 @@ internal static class VersionsBench
     {
         var seconds = new Option<double>("--seconds")
         {
-            Description = "Time of each run, 0.2 to 60.",
+            Description = "Duration of each run in seconds (0.2 to 60).",
             DefaultValueFactory = _ => usual.Time.TotalSeconds,
         };
         var warm = new Option<double>("--warm")
         {
-            Description = "Seconds of load for each after a start, which count for nothing, 0 to 600.",
+            Description = "Duration of the unmeasured warm-up after each start, in seconds (0 to 600).",
             DefaultValueFactory = _ => usual.Warm.TotalSeconds,
         };
         var starts = new Option<int>("--starts")
         {
-            Description = "How often both are started, 1 to 99.",
+            Description = "Number of times that both clusters are started (1 to 99).",
             DefaultValueFactory = _ => 5,
         };
         var rounds = new Option<int>("--rounds")
         {
-            Description = "Runs of each after a start, 1 to 99.",
+            Description = "Number of rounds after each start (1 to 99).",
             DefaultValueFactory = _ => usual.Rounds,
         };
-        var disk = new Option<bool>("--disk") { Description = "On disk instead of in memory." };
+        var disk = new Option<bool>("--disk") { Description = "Use disk storage instead of in-memory storage." };
         seconds.Within(0.2, 60);
         warm.Within(0, 600);
         starts.Within(1, 99);
@@ -95,7 +94,7 @@ internal static class VersionsBench
             await using var arena = new Arena();
             all.AddRange(await Contest.RunAsync(arena, events, plan, stop));
         }
-        var table = new Table("", "per second", other, $"to {other}", "of each start", "server CPU, µs", other, $"to {other}");
+        var table = new Table("", "ops/s", other, $"ratio to {other}", "range over starts", "server CPU, µs", other, $"ratio to {other}");
         foreach (var workload in events.Select(e => e.Workload))
         {
             Measured[] Of(Contender contender) =>
@@ -105,7 +104,8 @@ internal static class VersionsBench
             var (ours, theirs) = (Of(now), Of(before));
             var (a, b) = (Measured.Median(ours), Measured.Median(theirs));
             double[] ratios = [.. ours.Zip(theirs, (x, y) => x.PerSecond / y.PerSecond).Order()];
-            // The machine's speed changes from minute to minute, so what stands side by side is compared first.
+            // Compute ratios of adjacent runs before taking the median, because the speed of the machine varies from minute to
+            // minute.
             double Ratio(Func<Measured, double> figure) =>
                 Spread.Of(RunsOf(now).Zip(RunsOf(before), (x, y) => figure(x) / figure(y))).Median;
             table.Add(

@@ -5,12 +5,13 @@ using Firecloud.Testing;
 namespace Firecloud.Bench.Peers;
 
 /// <summary>
-/// All that may watch a cluster: Prometheus asks each node for its metrics, a browser has the page open, and a collector takes
-/// what OpenTelemetry pushes.
+/// Simulates the monitoring of a cluster: a Prometheus scraper for each node, a browser on the status page, and an OpenTelemetry
+/// collector.
 /// </summary>
 internal sealed class Watchers : IAsyncDisposable
 {
-    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(5); // a third of what Prometheus does by default
+    // The interval is one third of the usual Prometheus scrape interval of 15 seconds.
+    private static readonly TimeSpan Pause = TimeSpan.FromSeconds(5);
     private const int FirstScrapes = 300;
 
     private readonly CancellationTokenSource _end = new();
@@ -30,7 +31,7 @@ internal sealed class Watchers : IAsyncDisposable
 
     private string CollectorUrl { get; }
 
-    /// <summary>What a node has in its environment to be watched.</summary>
+    /// <summary>Returns the environment variables that enable monitoring on a node.</summary>
     public IEnumerable<KeyValuePair<string, string>> EnvironmentOf(int node) =>
         [
             KeyValuePair.Create(
@@ -43,8 +44,8 @@ internal sealed class Watchers : IAsyncDisposable
         ];
 
     /// <summary>
-    /// Once the nodes serve. .NET compiles a second time what was called thirty times; at this pace that would take minutes, of
-    /// which each run would have its share.
+    /// Warms up the metrics endpoints and starts the monitoring. Call this method after the nodes are serving. Tiered JIT
+    /// compilation needs thirty calls, which would take minutes at the normal scrape interval and would distort the runs.
     /// </summary>
     public async Task BeginAsync()
     {
@@ -66,7 +67,7 @@ internal sealed class Watchers : IAsyncDisposable
         _end.Dispose();
     }
 
-    // A node that stands still while another store is measured answers nobody.
+    // Scrape errors are ignored, because a node does not respond while it is paused for the measurement of another store.
     private async Task ScrapeAsync(int port)
     {
         while (!_end.IsCancellationRequested)
@@ -107,7 +108,7 @@ internal sealed class Watchers : IAsyncDisposable
             }
             catch (Exception e) when (e is HttpListenerException or ObjectDisposedException)
             {
-                return; // closed
+                return; // The listener was closed.
             }
         }
     }

@@ -5,9 +5,9 @@ using ScottPlot.TickGenerators;
 
 namespace Firecloud.Bench.Report;
 
-/// <summary>A line of a plot.</summary>
-/// <param name="Name">In the legend.</param>
-/// <param name="Points">From left to right; all numbers above 0.</param>
+/// <summary>A data series in a line chart.</summary>
+/// <param name="Name">The name shown in the legend.</param>
+/// <param name="Points">The data points in ascending order of X. All coordinates must be positive.</param>
 internal sealed record Line(string Name, IReadOnlyList<(double X, double Y)> Points);
 
 /// <summary>A line chart with logarithmic axes, on which equal ratios appear as equal distances.</summary>

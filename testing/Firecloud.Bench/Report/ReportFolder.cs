@@ -4,8 +4,8 @@ using System.Globalization;
 namespace Firecloud.Bench.Report;
 
 /// <summary>
-/// Where figures and plots go, and the page that shows them: what stands in it between "begin NAME" and "end NAME", in comments,
-/// is replaced by each run. A folder of one's own has no page.
+/// Writes result files and plots, and replaces the text between the "begin NAME" and "end NAME" comments in the benchmarks page.
+/// The page is not updated if a custom output directory is given.
 /// </summary>
 internal sealed class ReportFolder(string? own)
 {
@@ -15,12 +15,12 @@ internal sealed class ReportFolder(string? own)
     private readonly string _folder = own ?? Default;
 
     public static Option<string?> Option() =>
-        new("--out") { Description = $"A folder for figures and plots, instead of {Default} and {Page}." };
+        new("--out") { Description = $"Directory for result files and plots. If set, {Default} and {Page} are not updated." };
 
-    /// <summary>What is measured.</summary>
+    /// <summary>Gets the Git commit that is being measured.</summary>
     public static string Commit => Environment.GetEnvironmentVariable("FIRECLOUD_COMMIT") ?? "unknown";
 
-    /// <summary>What machine this is and what was measured, in one line.</summary>
+    /// <summary>Gets a one-line description of the commit, the date and the machine.</summary>
     public static string Machine
     {
         get
@@ -37,19 +37,19 @@ internal sealed class ReportFolder(string? own)
         }
     }
 
-    /// <summary>Writes a file of the folder.</summary>
+    /// <summary>Writes a file to the output directory.</summary>
     public void Write(string name, string text) =>
         File.WriteAllText(Path.Combine(Directory.CreateDirectory(_folder).FullName, name), text);
 
-    /// <summary>A file of the folder; null when there is none.</summary>
+    /// <summary>Returns the contents of a file in the output directory, or null if the file does not exist.</summary>
     public string? Read(string name) =>
         Path.Combine(_folder, name) is var file && File.Exists(file) ? File.ReadAllText(file) : null;
 
-    /// <summary>Path of a file of the folder as the page links it.</summary>
+    /// <summary>Returns the path of an output file relative to the benchmarks page.</summary>
     public string Link(string name) =>
         Path.GetRelativePath(Path.GetDirectoryName(Path.GetFullPath(Page))!, Path.Combine(_folder, name)).Replace('\\', '/');
 
-    /// <summary>Puts a text into its place in the page, if there is a page and a place.</summary>
+    /// <summary>Replaces a named section of the benchmarks page, if the page and the section exist.</summary>
     public void Show(string name, string text)
     {
         if (own is not null)
@@ -57,10 +57,10 @@ internal sealed class ReportFolder(string? own)
         if (File.Exists(Page) && Replace(File.ReadAllText(Page), name, text) is { } replaced)
             File.WriteAllText(Page, replaced);
         else
-            Console.WriteLine($"{Page} has no place for '{name}'; only the files were written.");
+            Console.WriteLine($"{Page} has no section markers for '{name}', so only the result files were written.");
     }
 
-    /// <summary>The page with a text in its place; null when it has no such place.</summary>
+    /// <summary>Returns the page with a named section replaced, or null if the page has no markers for that section.</summary>
     public static string? Replace(string page, string name, string text)
     {
         var (begin, end) = ($"<!-- begin {name} -->\n", $"<!-- end {name} -->");

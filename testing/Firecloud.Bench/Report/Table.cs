@@ -2,20 +2,20 @@ using System.Text;
 
 namespace Firecloud.Bench.Report;
 
-/// <summary>Rows of text under a head.</summary>
+/// <summary>A table of text cells with a header row.</summary>
 internal sealed class Table(params string[] head)
 {
     private readonly List<string[]> _rows = [];
 
-    /// <exception cref="ArgumentException">Not as many cells as the head has.</exception>
+    /// <exception cref="ArgumentException">The number of cells differs from the number of columns.</exception>
     public void Add(params string[] cells)
     {
         if (cells.Length != head.Length)
-            throw new ArgumentException($"{cells.Length} cells under a head of {head.Length}.", nameof(cells));
+            throw new ArgumentException($"The row has {cells.Length} cells, but the table has {head.Length} columns.", nameof(cells));
         _rows.Add(cells);
     }
 
-    /// <summary>As Markdown has it.</summary>
+    /// <summary>Formats the table as Markdown.</summary>
     public string ToMarkdown()
     {
         var text = new StringBuilder();
@@ -24,7 +24,9 @@ internal sealed class Table(params string[] head)
         return text.ToString();
     }
 
-    /// <summary>Aligned, for a terminal: the first column to the left, the others to the right.</summary>
+    /// <summary>
+    /// Formats the table for a terminal, with the first column left-aligned and the other columns right-aligned.
+    /// </summary>
     public string ToText()
     {
         var text = new StringBuilder();

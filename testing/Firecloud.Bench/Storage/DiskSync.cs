@@ -7,20 +7,27 @@ using Firecloud.Testing;
 
 namespace Firecloud.Bench.Storage;
 
-/// <summary>What the disk takes to keep a little more: under every figure of writes, and nothing that a store can help.</summary>
-/// <param name="MedianMs">Median, milliseconds.</param>
-/// <param name="P99Ms">99th percentile, milliseconds.</param>
+/// <summary>
+/// The latency of a small append followed by fdatasync, which is a lower bound on the write latency of any durable store.
+/// </summary>
+/// <param name="MedianMs">The median latency, in milliseconds.</param>
+/// <param name="P99Ms">The 99th percentile latency, in milliseconds.</param>
 internal readonly record struct DiskSync(double MedianMs, double P99Ms)
 {
     private const int Bytes = 128;
     private const int Times = 300;
 
-    /// <summary>What it took before a measurement, and takes now.</summary>
-    public static string Since(DiskSync before) => $"a small append and its fdatasync took {before} before, {Measure()} after";
+    /// <summary>
+    /// Measures the sync latency again and formats the result together with the latency from before the benchmark.
+    /// </summary>
+    public static string Since(DiskSync before) => $"fdatasync latency was {before} before the benchmark and {Measure()} after it";
 
-    public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{MedianMs:f2} ms (99 %: {P99Ms:f1})");
+    public override string ToString() => string.Create(CultureInfo.InvariantCulture, $"{MedianMs:f2} ms (p99 {P99Ms:f1} ms)");
 
-    /// <summary>Appends 128 bytes and calls fdatasync(2), 300 times, in a temporary folder, where the stores' are too.</summary>
+    /// <summary>
+    /// Appends 128 bytes and calls fdatasync(2) 300 times. The file is in the temporary directory, which also holds the data of
+    /// the stores.
+    /// </summary>
     public static DiskSync Measure()
     {
         using var folder = new WorkFolder();
@@ -37,7 +44,7 @@ internal readonly record struct DiskSync(double MedianMs, double P99Ms)
         return new DiskSync(times.GetValueAtPercentile(50) / 1000.0, times.GetValueAtPercentile(99) / 1000.0);
     }
 
-    // .NET has fsync(2) alone. LibraryImport would need unsafe code.
+    // .NET exposes only fsync(2). DllImport is used because LibraryImport requires unsafe code.
     [DllImport("libc", EntryPoint = "fdatasync", SetLastError = true)]
     private static extern int Sync(int handle);
 }

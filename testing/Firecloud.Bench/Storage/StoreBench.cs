@@ -1,5 +1,5 @@
-// StoreBench.cs - one replica's store on disk with many keys: room, writes per byte, memory, the time to open, the latency of a
-// sync. It is filled in a process of its own, so that the memory of the one that opens it is that of opening.
+// Measures one replica's disk store with many keys: disk usage, write amplification, memory usage, open time and sync latency. A
+// child process fills the store, so that the measured memory usage reflects only opening and reading the store.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -18,20 +18,20 @@ internal static class StoreBench
 
     public static Command Command()
     {
-        var keys = new Option<int>("--keys") { Description = "Keys, 1000 to 100000000.", DefaultValueFactory = _ => 1_000_000 };
+        var keys = new Option<int>("--keys") { Description = "Number of keys (1000 to 100000000).", DefaultValueFactory = _ => 1_000_000 };
         var bytes = new Option<int>("--bytes")
         {
-            Description = "Bytes of each value, 1 to 65536.",
+            Description = "Value size in bytes (1 to 65536).",
             DefaultValueFactory = _ => 100,
         };
         var folder = new Option<string?>("--folder")
         {
-            Description = "Where to put the store: a folder that does not exist; it goes at the end.",
+            Description = "Data directory for the store. The directory must not exist, and it is deleted afterwards.",
         };
-        var fill = new Option<bool>("--fill") { Description = "Fills only.", Hidden = true };
+        var fill = new Option<bool>("--fill") { Description = "Only fill the store, without measuring it.", Hidden = true };
         keys.Within(1000, 100_000_000);
         bytes.Within(1, 65_536);
-        var command = new Command("store", "A store with many keys: room, memory, time to open, latency of a sync.")
+        var command = new Command("store", "Measure the disk usage, memory usage, open time and sync latency of a store with many keys.")
         {
             keys,
             bytes,
@@ -54,7 +54,7 @@ internal static class StoreBench
         }
         if (Path.Exists(folder))
         {
-            await Console.Error.WriteLineAsync($"--folder is {folder}, which exists; name one that does not.");
+            await Console.Error.WriteLineAsync($"--folder {folder} already exists. Specify a directory that does not exist.");
             return 2;
         }
         try
@@ -104,7 +104,7 @@ internal static class StoreBench
         Say(
             $"{keys} keys with values of {bytes} B, {Batch} per sync: {watch.Elapsed.TotalSeconds:f0} s, {keys / watch.Elapsed.TotalSeconds:f0}/s"
         );
-        Say($"written to disk: {Mebibytes(written)} MiB, {(double)written / keys / bytes:f1} times the values");
+        Say($"written to disk: {Mebibytes(written)} MiB, write amplification {(double)written / keys / bytes:f1}");
     }
 
     private static async Task OpenAsync(string folder, int keys)
@@ -112,7 +112,7 @@ internal static class StoreBench
         var (before, watch) = (Memory(), Stopwatch.StartNew());
         using var store = Open(folder);
         Say(
-            $"opened in {watch.Elapsed.TotalMilliseconds:f0} ms with {store.Count} keys; memory {Memory()} MiB, before {before} MiB"
+            $"opened a store with {store.Count} keys in {watch.Elapsed.TotalMilliseconds:f0} ms; memory {Memory()} MiB ({before} MiB before opening)"
         );
         var random = new Random(2);
         watch.Restart();
@@ -133,11 +133,11 @@ internal static class StoreBench
             times.Add(watch.Elapsed.TotalMilliseconds);
         }
         times.Sort();
-        Say($"one record per sync: median {times[Syncs / 2]:f2} ms, 99 % {times[Syncs * 99 / 100]:f2} ms");
+        Say($"sync latency for one record: median {times[Syncs / 2]:f2} ms, p99 {times[Syncs * 99 / 100]:f2} ms");
         watch.Restart();
         for (var i = 0; i < 1000; i++)
             store.Poll();
-        Say($"a look at the room on the disk: {watch.Elapsed.TotalMicroseconds / 1000:f1} us");
+        Say($"free disk space check: {watch.Elapsed.TotalMicroseconds / 1000:f1} us");
     }
 
     private static RocksRecordStore Open(string folder) =>
@@ -161,7 +161,7 @@ internal static class StoreBench
             new byte[bytes],
             new Firecloud.Protocol.EntryVersion(new Ballot(1, 1, 0, 7), sequence)
         );
-        random.NextBytes(value); // of the kind that does not compress
+        random.NextBytes(value); // Random values are incompressible.
         var writer = new Writer(new RequestId(9, sequence), version, Outcome.Applied, 0);
         ((IRecordStore)store).RaisePromised(key.Shard(Shards), version.Ballot);
         var record = new Record
@@ -174,7 +174,7 @@ internal static class StoreBench
         store.Replace(key.Shard(Shards), key, store.GetFacts(key.Shard(Shards), key), new StoredRecord(record, false));
     }
 
-    // Bytes that this process caused to be written to disk; 0 where the system does not say.
+    // Returns the number of bytes that this process has written to disk, or 0 if the operating system does not report it.
     private static long WrittenBytes() =>
         File.Exists("/proc/self/io")
             ? long.Parse(

@@ -5,15 +5,17 @@ using Firecloud.Client.Native;
 
 namespace Firecloud.Bench.Targets;
 
-/// <summary>A client of the original: text datagrams, a patience of 8, 13 and 50 ms, one server after the other.</summary>
+/// <summary>
+/// Simulates the legacy text protocol client, which tries the servers in sequence with timeouts of 8, 13 and 50 ms.
+/// </summary>
 internal static class DatagramCalls
 {
     private const int PatienceMs = 8 + 13 + 50;
 
-    /// <summary>Puts and gets by turns.</summary>
-    /// <param name="servers">host:port of each.</param>
-    /// <param name="time">How long.</param>
-    /// <returns>Calls that nobody answered in time, and all.</returns>
+    /// <summary>Sends alternating puts and gets for the given duration.</summary>
+    /// <param name="servers">The host:port address of each server.</param>
+    /// <param name="time">The duration of the run.</param>
+    /// <returns>The number of calls that timed out, and the total number of calls.</returns>
     public static (int Failed, int All) Run(IEnumerable<string> servers, TimeSpan time)
     {
         using var client = TextClient.TryCreate([.. servers.Select(Encoding.ASCII.GetBytes)])!;

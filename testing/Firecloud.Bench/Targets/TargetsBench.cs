@@ -1,4 +1,4 @@
-// TargetsBench.cs - what Firecloud is to reach, and whether it does, in one run.
+// Measures all performance targets in one run and reports whether each target is met.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
@@ -19,17 +19,17 @@ internal static class TargetsBench
     {
         var seconds = new Option<double>("--seconds")
         {
-            Description = "Time of each run, 0.2 to 60.",
+            Description = "Duration of each run in seconds (0.2 to 60).",
             DefaultValueFactory = _ => 2,
         };
-        var rounds = new Option<int>("--rounds") { Description = "Runs of each, 1 to 99.", DefaultValueFactory = _ => 5 };
+        var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 5 };
         var only = new Option<string?>("--only")
         {
-            Description = $"Only these rows, separated by commas: {string.Join(", ", Ids)}. Writes nothing into the page.",
+            Description = $"Comma-separated targets to measure: {string.Join(", ", Ids)}. The benchmarks page is not updated.",
         };
         seconds.Within(0.2, 60);
         rounds.Within(1, 99);
-        var command = new Command("targets", "What Firecloud is to reach: met or missed, and by how much.")
+        var command = new Command("targets", "Measure the performance targets and report which are met.")
         {
             seconds,
             rounds,
@@ -55,7 +55,7 @@ internal static class TargetsBench
         var (targets, figures) = (TargetsTable(rows, measured), Rounds.Table(measured));
         var conditions = string.Create(
             CultureInfo.InvariantCulture,
-            $"Medians of {rounds} rounds of {time.TotalSeconds:0.#} s (lowest–highest); {DiskSync.Since(before)}; {ReportFolder.Machine}; {clock.Elapsed.TotalMinutes:f1} minutes."
+            $"Medians of {rounds} rounds of {time.TotalSeconds:0.#} s (min–max in parentheses); {DiskSync.Since(before)}; {ReportFolder.Machine}; {clock.Elapsed.TotalMinutes:f1} minutes."
         );
         if (only is null)
         {
@@ -74,11 +74,11 @@ internal static class TargetsBench
             return Rows.All;
         var ids = only.Split(',', StringSplitOptions.TrimEntries);
         if (ids.FirstOrDefault(id => !Ids.Contains(id)) is { } wrong)
-            throw new SetupException($"--only: '{wrong}' is none of {string.Join(", ", Ids)}.");
+            throw new SetupException($"--only: unknown ID '{wrong}'. Valid IDs: {string.Join(", ", Ids)}.");
         return [.. Rows.All.Where(r => ids.Contains(r.Id))];
     }
 
-    /// <summary>What was wanted and what was measured, row by row.</summary>
+    /// <summary>Builds a table with the threshold and the measured value of each target.</summary>
     public static Table TargetsTable(IEnumerable<Row> rows, IReadOnlyDictionary<Figure, List<double>> measured)
     {
         var table = new Table("target", "--only", "wanted", "measured", "");

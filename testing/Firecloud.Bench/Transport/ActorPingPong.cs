@@ -4,11 +4,11 @@ using Firecloud.Transport;
 
 namespace Firecloud.Bench.Transport;
 
-/// <summary>Pairs of actors in two ActorSystems of this process.</summary>
+/// <summary>Exchanges messages between pairs of actors in two actor systems in this process.</summary>
 internal sealed class ActorPingPong : IPingPong
 {
     public const string Udp = "UDP";
-    public const string UdpSingly = "UDP singly";
+    public const string UdpSingly = "UDP 1/call";
     public const string DotNetty = "DotNetty";
 
     private readonly ActorSystem _left;
@@ -21,11 +21,12 @@ internal sealed class ActorPingPong : IPingPong
 
     public long Messages => _counters.Sum(c => Volatile.Read(ref c.Value));
 
-    /// <summary>Starts both sides and lets every pair begin.</summary>
-    /// <param name="transport"><see cref="Udp"/>, the same with a system call for each datagram (<see cref="UdpSingly"/>), or
-    /// <see cref="DotNetty"/>.</param>
-    /// <param name="size">Bytes of a message.</param>
-    /// <param name="load">Pairs, messages under way, datagrams.</param>
+    /// <summary>Starts both actor systems and the message exchange of every pair.</summary>
+    /// <param name="transport">
+    /// The transport to use: <see cref="Udp"/>, <see cref="UdpSingly"/> (one system call per datagram) or <see cref="DotNetty"/>.
+    /// </param>
+    /// <param name="size">The message size, in bytes.</param>
+    /// <param name="load">The number of pairs, the messages in flight per pair and the maximum datagram size.</param>
     public static async Task<IPingPong> StartAsync(string transport, int size, Load load)
     {
         var pingPong = new ActorPingPong(transport, Create("left", transport, load), Create("right", transport, load));
@@ -76,11 +77,11 @@ internal sealed class ActorPingPong : IPingPong
         return ActorSystem.Create(name, config.WithFallback(UdpTransport.DefaultConfig()));
     }
 
-    /// <summary>Padded, so that pairs on different cores don't share a cache line.</summary>
+    /// <summary>A message counter that is padded to prevent false sharing between cores.</summary>
     private sealed class Counter
     {
         public long Value;
-#pragma warning disable CS0169, IDE0051   // room only
+#pragma warning disable CS0169, IDE0051 // The fields are only padding.
         private readonly long _a,
             _b,
             _c,

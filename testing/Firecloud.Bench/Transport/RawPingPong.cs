@@ -4,8 +4,8 @@ using System.Net.Sockets;
 namespace Firecloud.Bench.Transport;
 
 /// <summary>
-/// Datagrams between two sockets, a thread on each side, no serialization, no actors, no acknowledgements: what the kernel alone
-/// takes. A datagram that is lost is not missed before a pause, when a new one takes its place.
+/// A baseline that exchanges datagrams between two sockets, with one thread per socket and no serialization, actors or
+/// acknowledgements. A lost datagram is replaced only after a receive timeout.
 /// </summary>
 internal sealed class RawPingPong : IPingPong
 {

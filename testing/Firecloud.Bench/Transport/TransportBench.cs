@@ -1,32 +1,33 @@
-// TransportBench.cs - messages between two ActorSystems: our UDP transport, the same with one system call for each datagram,
-// Akka's own TCP transport (DotNetty), and plain datagrams without any of it as the limit. In the manner of Akka's
-// RemotePingPong: many pairs of actors, each with some messages under way; a message counts once in each direction. All runs take
-// turns, another one first in each round, as the first pays for compiling; the round before does not count. The median of each is
-// shown.
+// Measures message throughput between two actor systems. It compares Firecloud's UDP transport (with and without batched system
+// calls), Akka's TCP transport (DotNetty) and raw UDP as an upper bound.
+//
+// As in Akka's RemotePingPong benchmark, many actor pairs each keep several messages in flight, and each direction counts as one
+// message. The order of the transports rotates between rounds. The first round is a JIT warm-up and is discarded. The report
+// shows medians.
 using System.CommandLine;
 using System.Diagnostics;
 using System.Globalization;
 
 namespace Firecloud.Bench.Transport;
 
-/// <summary>One way to carry messages there and back.</summary>
+/// <summary>A running ping-pong message exchange over one transport.</summary>
 internal interface IPingPong : IAsyncDisposable
 {
     string Name { get; }
 
-    /// <summary>Messages that have arrived so far, both directions.</summary>
+    /// <summary>Gets the number of messages received so far, in both directions.</summary>
     long Messages { get; }
 }
 
-/// <summary>What all runs have in common.</summary>
-/// <param name="Pairs">Pairs of actors.</param>
-/// <param name="Depth">Messages of a pair under way.</param>
-/// <param name="Datagram">Largest datagram of ours, bytes.</param>
+/// <summary>The load parameters that all transports share.</summary>
+/// <param name="Pairs">The number of actor pairs.</param>
+/// <param name="Depth">The number of messages in flight per pair.</param>
+/// <param name="Datagram">The maximum datagram size of the UDP transport, in bytes.</param>
 internal readonly record struct Load(int Pairs, int Depth, int Datagram);
 
-/// <summary>What one run showed.</summary>
-/// <param name="PerSecond">Messages per second, both directions.</param>
-/// <param name="CpuMicros">CPU time of the process per message, microseconds.</param>
+/// <summary>The measurements of one transport run.</summary>
+/// <param name="PerSecond">The number of messages per second, in both directions.</param>
+/// <param name="CpuMicros">The CPU time of the process per message, in microseconds.</param>
 internal readonly record struct Measured(double PerSecond, double CpuMicros);
 
 internal static class TransportBench
@@ -38,19 +39,19 @@ internal static class TransportBench
     {
         var seconds = new Option<double>("--seconds")
         {
-            Description = "Time of each run, 0.2 to 60.",
+            Description = "Duration of each run in seconds (0.2 to 60).",
             DefaultValueFactory = _ => 2,
         };
-        var rounds = new Option<int>("--rounds") { Description = "Runs of each, 1 to 99.", DefaultValueFactory = _ => 3 };
-        var pairs = new Option<int>("--pairs") { Description = "Pairs of actors, 1 to 1000.", DefaultValueFactory = _ => 16 };
+        var rounds = new Option<int>("--rounds") { Description = "Number of rounds (1 to 99).", DefaultValueFactory = _ => 3 };
+        var pairs = new Option<int>("--pairs") { Description = "Number of actor pairs (1 to 1000).", DefaultValueFactory = _ => 16 };
         var depth = new Option<int>("--depth")
         {
-            Description = "Messages of each pair under way, 1 to 10000.",
+            Description = "Number of messages in flight per pair (1 to 10000).",
             DefaultValueFactory = _ => 32,
         };
         var datagram = new Option<int>("--datagram")
         {
-            Description = "Largest datagram of ours, 1200 to 65507 bytes (1472: Ethernet).",
+            Description = "Maximum datagram size of the UDP transport in bytes (1200 to 65507). Use 1472 for Ethernet.",
             DefaultValueFactory = _ => 16 * 1024,
         };
         seconds.Within(0.2, 60);
@@ -58,7 +59,7 @@ internal static class TransportBench
         pairs.Within(1, 1000);
         depth.Within(1, 10_000);
         datagram.Within(1_200, 65_507);
-        var command = new Command("transport", "Ping-pong: the UDP transport, DotNetty TCP, and plain datagrams.")
+        var command = new Command("transport", "Compare the ping-pong throughput of the UDP transport, DotNetty TCP and raw UDP.")
         {
             seconds,
             rounds,
@@ -80,7 +81,7 @@ internal static class TransportBench
     private static async Task<int> RunAsync(double seconds, int rounds, Load load)
     {
         Say(
-            $"{Environment.ProcessorCount} cores, {load.Pairs} pairs with {load.Depth} messages each under way; {rounds} runs of {seconds} s each, medians"
+            $"{Environment.ProcessorCount} cores, {load.Pairs} pairs with {load.Depth} messages in flight each; medians of {rounds} runs of {seconds} s"
         );
         Say($"{"bytes", 6} {"", -10} {"messages/s", 11} {"CPU us/msg", 11} {"x DotNetty", 11} {"CPU", 6}");
         foreach (var size in Sizes)
@@ -113,7 +114,7 @@ internal static class TransportBench
 
     private static async Task<Measured> MeasureAsync(IPingPong pingPong, TimeSpan time)
     {
-        await Task.Delay(time); // to warm up
+        await Task.Delay(time); // Warm up before measuring.
         var process = Process.GetCurrentProcess();
         var (messages, cpu, clock) = (pingPong.Messages, process.TotalProcessorTime, Stopwatch.StartNew());
         await Task.Delay(time);

@@ -10,8 +10,8 @@ internal sealed class EtcdEndpoint : IDisposable
 
     public EtcdEndpoint(string url)
     {
-        // A channel that manages its own sockets waits a second or more before it reconnects, which the lab would count as
-        // downtime of etcd. A channel that is given an HttpClient connects on every request that finds no open connection.
+        // A channel that manages its own sockets waits a second or more before it reconnects, which the tests would count as etcd
+        // downtime. A channel that is given an HttpClient connects on every request that finds no open connection.
         var http = new HttpClient(new SocketsHttpHandler { ConnectTimeout = TimeSpan.FromSeconds(1) })
         {
             Timeout = Timeout.InfiniteTimeSpan,

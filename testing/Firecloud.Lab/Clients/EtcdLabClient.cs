@@ -1,4 +1,4 @@
-// EtcdLabClient.cs - runs the lab's gets, puts and compare-and-sets against etcd. The version of a key is the revision of its
+// Runs the gets, puts and compare-and-sets of the fault-injection tests against etcd. The version of a key is the revision of its
 // last write (mod_revision). Reads are linearizable, which is etcd's default.
 using System.Net.Sockets;
 using dotnet_etcd;
@@ -46,7 +46,7 @@ internal sealed class EtcdLabClient(IReadOnlyList<string> urls) : ILabClient
                 HttpRequestError: HttpRequestError.ConnectionError,
                 InnerException: SocketException { SocketErrorCode: SocketError.ConnectionRefused },
             } => LabAnswer.Refused("no connection"),
-            var cause when timedOut || cause is OperationCanceledException => LabAnswer.Unknown("no answer"),
+            var cause when timedOut || cause is OperationCanceledException => LabAnswer.Unknown("timeout"),
             null => LabAnswer.Unknown(status.Detail),
             _ => LabAnswer.Unknown("connection lost"),
         };

@@ -1,6 +1,5 @@
-// LabLoad.cs - the clients' load: each runs one operation after the other on few keys, with values that are never used twice, and
-// begins the next a few milliseconds after it began the one before. Everything is recorded: the history for the checker, samples
-// for the gaps.
+// Each client runs operations sequentially on a small set of keys, starting one every few milliseconds, and never writes the same
+// value twice. The load records a history for the linearizability checker and latency samples for measuring availability gaps.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using System.Globalization;
@@ -8,11 +7,11 @@ using Firecloud.Testing.Checker;
 
 namespace Firecloud.Lab;
 
-/// <summary>Clients at work.</summary>
-/// <param name="clients">In the order of their numbers.</param>
-/// <param name="counts">Whether the store has increments.</param>
-/// <param name="seed">Of the choice of operations and keys.</param>
-/// <param name="patience">How long a client waits for one answer.</param>
+/// <summary>Generates and records the client load of a scenario.</summary>
+/// <param name="clients">The clients, ordered by client index.</param>
+/// <param name="counts">True if the store supports increments.</param>
+/// <param name="seed">The random seed for choosing operations and keys.</param>
+/// <param name="patience">The timeout of each operation.</param>
 internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, int seed, TimeSpan patience) : IAsyncDisposable
 {
     private const int Keys = 12;
@@ -24,23 +23,24 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, in
     private readonly CancellationTokenSource _stop = new();
     private readonly long _start = Stopwatch.GetTimestamp();
 
-    // When each one's newest success began
+    // The start time of each client's most recent successful operation.
     private readonly long[] _servedUs = [.. Enumerable.Repeat(long.MinValue, clients.Count)];
     private long _beganUs;
     private long _stallUs;
     private Task? _running;
 
-    /// <summary>Microseconds from the begin of the scenario.</summary>
+    /// <summary>Gets the time since the start of the scenario, in microseconds.</summary>
     public long NowUs => RawUs - Volatile.Read(ref _beganUs);
 
     /// <summary>
-    /// The longest that a timer of this process came late since the scenario began, ms: what the machine itself took.
+    /// Gets the longest timer delay in this process since the scenario started, in milliseconds. The value shows stalls of the
+    /// test machine itself.
     /// </summary>
     public double StallMs => Interlocked.Read(ref _stallUs) / 1000.0;
 
     public IReadOnlyList<Operation> History => _recorder.ToHistory();
 
-    /// <summary>In order of return.</summary>
+    /// <summary>Gets the samples of all completed operations, ordered by completion time.</summary>
     public IReadOnlyList<Sample> Samples =>
         [
             .. _samples
@@ -56,18 +56,20 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, in
             Task.Run(WatchAsync),
         ]);
 
-    /// <summary>The scenario begins now, at 0: what was before it has negative times.</summary>
+    /// <summary>Sets time 0 of the scenario to the current time. Earlier operations get negative timestamps.</summary>
     public void Begin()
     {
         Interlocked.Exchange(ref _stallUs, 0);
         Volatile.Write(ref _beganUs, RawUs);
     }
 
-    /// <summary>Whether a client had a success that began since then, microseconds from the begin of the scenario.</summary>
+    /// <summary>
+    /// Returns true if the client completed an operation that started at or after the given scenario time, in microseconds.
+    /// </summary>
     public bool HasServed(int client, long sinceUs) =>
         Volatile.Read(ref _servedUs[client]) >= sinceUs + Volatile.Read(ref _beganUs);
 
-    /// <summary>Ends the load when every call has ended.</summary>
+    /// <summary>Stops the load and waits for the in-flight operations to complete.</summary>
     public async Task StopAsync()
     {
         await _stop.CancelAsync();
@@ -132,8 +134,8 @@ internal sealed class LabLoad(IReadOnlyList<ILabClient> clients, bool counts, in
         };
     }
 
-    // The version that the next compare-and-set of the key expects. A put that told none, and a no, make it guess wrong: also
-    // worth a try.
+    // Remembers the version that the next compare-and-set on the key will expect. A put that returns no version leaves a stale
+    // entry, which exercises failed conditions too.
     private static void Note(Dictionary<string, HistoryVersion?> seen, Operation operation, Answer answer)
     {
         if (answer.Version is not null || operation.Kind == OperationKind.Get)

@@ -1,19 +1,21 @@
-// LabLocks.cs - many who want one lock, each a process of its own, and whether two of them ever had it. The machine's monotonic
-// clock is the same for all, so it tells the order.
+// All processes share the machine's monotonic clock, so the intervals in which they held the lock can be compared directly.
 using System.Diagnostics;
 using System.Globalization;
 
 namespace Firecloud.Lab;
 
-/// <summary>Holders of one lock.</summary>
+/// <summary>
+/// Runs several processes that compete for one lock, and verifies mutual exclusion and the order of the fencing tokens.
+/// </summary>
 internal sealed class LabLocks : IAsyncDisposable
 {
-    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2); // they start at one time
+    // The timeout is long because all processes start concurrently.
+    private static readonly TimeSpan Patience = TimeSpan.FromMinutes(2);
     private readonly List<ServerProcess> _holders;
 
     private LabLocks(List<ServerProcess> holders) => _holders = holders;
 
-    /// <summary>Begins, and waits until each is connected.</summary>
+    /// <summary>Starts the processes and waits until each has connected to the cluster.</summary>
     public static async Task<LabLocks> StartAsync(IEnumerable<ProcessStartInfo> holders)
     {
         var locks = new LabLocks([.. holders.Select(ServerProcess.Start)]);
@@ -23,34 +25,34 @@ internal sealed class LabLocks : IAsyncDisposable
             if (!late.IsRunning || clock.Elapsed > Patience)
             {
                 await locks.DisposeAsync();
-                throw new SetupException($"A holder of the lock did not start: {late.LastWords}");
+                throw new SetupException($"A lock client process did not start: {late.LastWords}");
             }
             await Task.Delay(50);
         }
         return locks;
     }
 
-    /// <summary>Ends it.</summary>
-    /// <returns>How often somebody had the lock, and what must not be.</returns>
+    /// <summary>Stops the processes and checks the intervals in which they held the lock.</summary>
+    /// <returns>The number of lock acquisitions, and a description of each violation.</returns>
     public async Task<(int Holds, IReadOnlyList<string> Troubles)> StopAsync()
     {
-        var troubles = _holders.Where(h => !h.IsRunning).Select(h => $"a holder of the lock ended: {h.LastWords}").ToList();
+        var troubles = _holders.Where(h => !h.IsRunning).Select(h => $"a lock client process exited unexpectedly: {h.LastWords}").ToList();
         var ends = await Task.WhenAll(_holders.Where(h => h.IsRunning).Select(h => h.TerminateAsync()));
         if (ends.Any(e => e.ExitCode != 0))
-            troubles.Add("a holder of the lock ended with an error");
+            troubles.Add("a lock client process exited with a non-zero exit code");
         var holds = _holders.SelectMany(h => h.Log.Split('\n')).Select(Hold.Of).OfType<Hold>().OrderBy(h => h.From).ToList();
         foreach (var (before, after) in holds.Zip(holds.Skip(1)))
         {
             if (after.From < before.To)
             {
                 var time = Stopwatch.GetElapsedTime(after.From, before.To);
-                troubles.Add($"two had the lock for {time.TotalMilliseconds:0.0} ms: {before.Token}, {after.Token}");
+                troubles.Add($"two processes held the lock concurrently for {time.TotalMilliseconds:0.0} ms (fencing tokens {before.Token} and {after.Token})");
             }
             if (string.CompareOrdinal(before.Token, after.Token) >= 0)
-                troubles.Add($"the lock's token {before.Token} was followed by {after.Token}");
+                troubles.Add($"fencing tokens did not increase: {before.Token} was followed by {after.Token}");
         }
         if (holds.Count == 0)
-            troubles.Add("nobody ever had the lock");
+            troubles.Add("no process acquired the lock");
         return (holds.Count, troubles);
     }
 

@@ -1,5 +1,5 @@
-// LabWatchers.cs - watchers of one prefix, each a client of its own that begins at another node, and writers for them. Each key
-// is written up to three times and then never again: a change that a watcher misses stays missed.
+// Each watcher has its own client and starts on a different node. Each key is written at most three times and then never again,
+// so that later writes cannot hide a missed change.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 using Firecloud.Client;
@@ -7,7 +7,7 @@ using Firecloud.Testing.Checker;
 
 namespace Firecloud.Lab;
 
-/// <summary>Watchers at work.</summary>
+/// <summary>Runs watchers and writers on one key prefix, and verifies the events that the watchers receive.</summary>
 internal sealed class LabWatchers : IAsyncDisposable
 {
     private const string Prefix = "watched/";
@@ -35,14 +35,14 @@ internal sealed class LabWatchers : IAsyncDisposable
     public static async Task<LabWatchers> StartAsync(FirecloudStore store, int watchers, int seed) =>
         new(await Task.WhenAll(Enumerable.Range(0, watchers).Select(_ => store.ConnectAsync())), seed);
 
-    /// <summary>Ends the writing, lets the watchers catch up, and judges them.</summary>
-    /// <returns>How many changes and gaps they were told, and what must not be.</returns>
+    /// <summary>Stops the writers, waits for the watchers to catch up, and checks the received events.</summary>
+    /// <returns>The number of change events and gap events received, and a description of each violation.</returns>
     public async Task<(int Changes, int Gaps, IReadOnlyList<string> Troubles)> StopAsync()
     {
         await _stopWriting.CancelAsync();
         await _writing;
         var keys = _recorder.ToHistory().Select(o => o.Key).Distinct().ToArray();
-        // Read again each time: a write that ended unknown may be decided late.
+        // Read the keys again in each iteration, because a write with an unknown outcome may still be applied later.
         for (var clock = Stopwatch.StartNew(); ; await Task.Delay(500))
         {
             var read = await Task.WhenAll(keys.Select(key => RunAsync(Operation.Get(Writers, key))));
@@ -55,10 +55,10 @@ internal sealed class LabWatchers : IAsyncDisposable
             var troubles = told.SelectMany(
                     (t, i) => WatchChecker.Check(history, t, there).Take(3).Select(w => $"watcher {i}, {w}")
                 )
-                .Concat(_watching.Where(w => w.IsCompleted).Select(w => $"a watch has ended: {w.Exception}"))
+                .Concat(_watching.Where(w => w.IsCompleted).Select(w => $"a watch ended unexpectedly: {w.Exception}"))
                 .ToList();
             if (unread > 0 || there.Count == 0)
-                troubles.Add($"{there.Count} watched keys are there, and {unread} could not be read");
+                troubles.Add($"final read of the watched keys: {there.Count} keys exist, and {unread} keys could not be read");
             var gaps = told.Sum(t => t.Count(e => e.Key is null));
             return (told.Sum(t => t.Length) - gaps, gaps, troubles);
         }

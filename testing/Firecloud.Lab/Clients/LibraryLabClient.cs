@@ -4,7 +4,7 @@ using EntryVersion = Firecloud.Protocol.EntryVersion;
 
 namespace Firecloud.Lab;
 
-/// <summary>The client that knows every Firecloud node: the library.</summary>
+/// <summary>A test client that uses the Firecloud client library and can reach every node.</summary>
 internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
 {
     public async Task<LabAnswer> RunAsync(Operation operation, TimeSpan patience) =>
@@ -29,7 +29,7 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
             OperationKind.Increment => AnswerOf(await client.IncrementAsync(operation.Key, operation.Delta, patience), n =>
                 Answer.Counted(n)
             ),
-            _ => throw new ArgumentException($"The lab has no {operation.Kind}.", nameof(operation)),
+            _ => throw new ArgumentException($"The test client does not support {operation.Kind}.", nameof(operation)),
         };
 
     public ValueTask DisposeAsync() => client.DisposeAsync();
@@ -40,7 +40,7 @@ internal sealed class LibraryLabClient(FirecloudClient client) : ILabClient
             Done<T> result => LabAnswer.Done(done(result.Value)),
             Refused<T> refused => LabAnswer.Refused(refused.Reason.ToString(), refused.Message),
             Unknown<T> unknown => LabAnswer.Unknown("Unknown", unknown.Message),
-            _ => throw new InvalidOperationException("There are three kinds of answer."),
+            _ => throw new InvalidOperationException("Unexpected result type. A result must be Done, Refused or Unknown."),
         };
 
     public static HistoryVersion? VersionOf(EntryVersion version) =>

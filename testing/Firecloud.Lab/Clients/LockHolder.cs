@@ -5,17 +5,23 @@ using Firecloud.Client;
 
 namespace Firecloud.Lab;
 
-/// <summary>A process that wants the lab's lock until SIGTERM, and prints each time that it had it.</summary>
+/// <summary>
+/// A child process that repeatedly acquires the test lock until it receives SIGTERM, and prints each interval in which it held
+/// the lock.
+/// </summary>
 internal static class LockHolder
 {
-    /// <summary>What a line begins with; two times of the machine's monotonic clock and the token follow.</summary>
+    /// <summary>
+    /// The prefix of an output line that reports a lock interval. The start and end timestamps (monotonic clock) and the fencing
+    /// token follow.
+    /// </summary>
     public const string Held = "held";
 
     public const string Ready = "ready";
     private const string SecretVariable = "FIRECLOUD_SECRET";
     private static readonly LockOptions Options = new() { Lease = TimeSpan.FromSeconds(3), Wait = TimeSpan.FromSeconds(2) };
 
-    /// <summary>How to start one.</summary>
+    /// <summary>Returns the start information for a lock client process.</summary>
     public static ProcessStartInfo Start(int seed, IEnumerable<string> nodes, string secret)
     {
         string[] arguments = ["hold-lock", seed.ToString(CultureInfo.InvariantCulture), .. nodes];
@@ -24,8 +30,8 @@ internal static class LockHolder
         return info;
     }
 
-    /// <summary>Runs it.</summary>
-    /// <param name="arguments">A seed, and the nodes.</param>
+    /// <summary>Runs the lock client until the process receives SIGTERM.</summary>
+    /// <param name="arguments">The random seed, followed by the node addresses.</param>
     public static async Task<int> RunAsync(string[] arguments)
     {
         using var stop = new CancellationTokenSource();
@@ -47,11 +53,11 @@ internal static class LockHolder
         return 0;
     }
 
-    // One of four keeps it for as long as it may, through whatever happens to the nodes. It has it until its Lost, or until it
-    // gives it back.
+    // One in four acquisitions holds the lock for up to two seconds, so that faults occur while the lock is held. The interval
+    // ends when the Lost token is cancelled or the lock is released.
     private static async Task HoldAsync(FirecloudClient client, Random random, CancellationToken stop)
     {
-        var answer = await client.TryLockAsync("the lock of all", Options, stop);
+        var answer = await client.TryLockAsync("contended-lock", Options, stop);
         var from = Stopwatch.GetTimestamp();
         if (answer is not Done<FirecloudLock?>({ } held))
         {

@@ -1,5 +1,3 @@
-// RespLabClient.cs - a client of one Firecloud node: the Redis protocol over one TCP connection, opened again when it was lost.
-// Whatever the others do, only this node answers it.
 using System.Globalization;
 using System.Net.Sockets;
 using Firecloud.Testing.Checker;
@@ -7,7 +5,10 @@ using EntryVersion = Firecloud.Protocol.EntryVersion;
 
 namespace Firecloud.Lab;
 
-/// <summary>One node's client.</summary>
+/// <summary>
+/// A test client that sends all operations to one Firecloud node over the Redis protocol, and reconnects if the TCP connection is
+/// lost.
+/// </summary>
 internal sealed class RespLabClient(string host, int port) : ILabClient
 {
     private RespClient? _client;
@@ -30,7 +31,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
         catch (Exception e) when (e is SocketException or IOException or OperationCanceledException)
         {
             await DisposeAsync();
-            return LabAnswer.Unknown(e is OperationCanceledException ? "no answer" : "connection lost");
+            return LabAnswer.Unknown(e is OperationCanceledException ? "timeout" : "connection lost");
         }
     }
 
@@ -54,7 +55,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
                 operation.Value!,
             ],
             OperationKind.Increment => ["INCRBY", operation.Key, operation.Delta.ToString(CultureInfo.InvariantCulture)],
-            _ => throw new ArgumentException($"The lab has no {operation.Kind}.", nameof(operation)),
+            _ => throw new ArgumentException($"The test client does not support {operation.Kind}.", nameof(operation)),
         };
 
     private static LabAnswer AnswerOf(Operation operation, RespReply reply)
@@ -76,7 +77,7 @@ internal sealed class RespLabClient(string host, int port) : ILabClient
                     ? Answer.NotSwapped()
                     : Answer.Swapped(VersionOf(reply.Text)),
                 OperationKind.Increment => Answer.Counted(reply.Number),
-                _ => throw new InvalidDataException($"The node answered {reply}, which is no answer to {operation.Kind}."),
+                _ => throw new InvalidDataException($"Unexpected reply to {operation.Kind}: {reply}"),
             }
         );
     }

@@ -1,13 +1,13 @@
-// LabNetwork.cs - every node in a network namespace of its own, with a link to a bridge on which this process has an address too.
-// What a node must not hear is dropped by iptables where it arrives, by the sender's address; clients come from the bridge's own
-// address, so no fault is ever between a client and its node.
+// Each node runs in its own network namespace and is connected to a bridge on which this process also has an address. Network
+// faults are iptables rules that drop packets at the receiver, by source address. Clients use the address of the bridge, so
+// faults never affect the link between a client and its node.
 using System.Diagnostics;
 using System.Globalization;
 using System.Text;
 
 namespace Firecloud.Lab;
 
-/// <summary>The network of one run.</summary>
+/// <summary>The virtual network of one scenario run.</summary>
 internal sealed class LabNetwork : IAsyncDisposable
 {
     private static readonly Lazy<string?> Reason = new(() => FindReasonAsync().GetAwaiter().GetResult());
@@ -23,11 +23,13 @@ internal sealed class LabNetwork : IAsyncDisposable
 
     public LabSlot Slot { get; }
 
-    /// <summary>Why this machine can't run a lab; null where it can.</summary>
+    /// <summary>Gets the reason why this machine cannot run the fault-injection tests, or null if it can.</summary>
     public static string? WhyNot => Reason.Value;
 
-    /// <summary>Builds it.</summary>
-    /// <exception cref="InvalidOperationException">A command failed; the message has its words.</exception>
+    /// <summary>Creates the bridge and one network namespace per member.</summary>
+    /// <exception cref="InvalidOperationException">
+    /// A network command failed. The message contains the command's error output.
+    /// </exception>
     public static async Task<LabNetwork> CreateAsync(int members)
     {
         var network = new LabNetwork(await LabSlot.TakeAsync(), members);
@@ -45,13 +47,13 @@ internal sealed class LabNetwork : IAsyncDisposable
 
     public string Address(int member) => Slot.Address(member);
 
-    /// <summary>A program within a node's namespace.</summary>
+    /// <summary>Returns the start information for running a program in a node's network namespace.</summary>
     public ProcessStartInfo Inside(int member, string program, params string[] arguments) =>
         Command.Program("ip", ["netns", "exec", Slot.Namespace(member), program, .. arguments]);
 
-    /// <summary>Cuts and loses as the situation says.</summary>
-    /// <param name="situation">By numbers of nodes.</param>
-    /// <param name="places">The member that stands for each node.</param>
+    /// <summary>Applies the link failures and packet loss of a fault state.</summary>
+    /// <param name="situation">The fault state, indexed by scenario node.</param>
+    /// <param name="places">The member index of each scenario node.</param>
     public Task SetAsync(Situation situation, IReadOnlyList<int> places) =>
         Task.WhenAll(
             Enumerable
@@ -62,7 +64,7 @@ internal sealed class LabNetwork : IAsyncDisposable
                     var member = places[to];
                     if (rules == _rules[member])
                         return;
-                    // One call puts all rules of a node in place at one moment.
+                    // iptables-restore replaces all rules of a node atomically.
                     Check(await Command.RunAsync(Inside(member, "iptables-restore", "-w", "5"), rules));
                     _rules[member] = rules;
                 })
@@ -73,15 +75,15 @@ internal sealed class LabNetwork : IAsyncDisposable
     private static void Check(Finished finished)
     {
         if (finished.ExitCode != 0)
-            throw new InvalidOperationException($"The network could not be built: {finished.Errors.Trim()}");
+            throw new InvalidOperationException($"Failed to configure the test network: {finished.Errors.Trim()}");
     }
 
     private static async Task<string?> FindReasonAsync()
     {
         if (!OperatingSystem.IsLinux())
-            return "Network namespaces need Linux.";
+            return "Network namespaces require Linux.";
         if (!Environment.IsPrivilegedProcess)
-            return "Network namespaces need root.";
+            return "Network namespaces require root privileges.";
         foreach (var (program, package) in new[] { ("ip", "iproute2"), ("iptables-restore", "iptables") })
         {
             if (!Command.IsInstalled(program))
@@ -98,7 +100,7 @@ internal sealed class LabNetwork : IAsyncDisposable
         }
         catch (InvalidOperationException e)
         {
-            return $"Namespaces are not allowed here: {e.Message}";
+            return $"Cannot create network namespaces: {e.Message}";
         }
     }
 

@@ -1,11 +1,12 @@
-// LabSlot.cs - one of the places in which a lab can run on this machine: names of namespaces and interfaces, a subnet, and a
-// folder. A file's lock says whether it is taken; the system gives it back when the process ends, however it ends. Who takes a
-// place first removes what an earlier run has left there.
+// A slot is reserved with a file lock, which the operating system releases when the process exits for any reason. A process that
+// acquires a slot first removes the resources that an earlier run left behind.
 using System.Globalization;
 
 namespace Firecloud.Lab;
 
-/// <summary>A place that this process has taken.</summary>
+/// <summary>
+/// A reserved set of namespace names, interface names, a subnet and a directory, which lets several test runs share one machine.
+/// </summary>
 internal sealed class LabSlot : IAsyncDisposable
 {
     private const int Slots = 200;
@@ -20,25 +21,25 @@ internal sealed class LabSlot : IAsyncDisposable
 
     public int Number { get; }
 
-    /// <summary>For everything that the run keeps until its end.</summary>
+    /// <summary>Gets the directory for the temporary files of the run.</summary>
     public string Folder { get; }
 
     public string Bridge => $"fclab{Number}";
 
-    /// <summary>This process' address on the bridge.</summary>
+    /// <summary>Gets the address of this process on the bridge.</summary>
     public string OwnAddress => Address(253);
 
     private static string Root => Path.Combine(Path.GetTempPath(), "firecloud-lab");
 
     public string Namespace(int member) => $"fclab{Number}-{member}";
 
-    /// <summary>The outer end of a node's link.</summary>
+    /// <summary>Returns the name of the host-side interface of a node's veth pair.</summary>
     public string Link(int member) => $"fclab{Number}v{member}";
 
     public string Address(int member) => $"10.213.{Number}.{member + 1}";
 
-    /// <summary>Takes the first free place, and removes what earlier runs left anywhere.</summary>
-    /// <exception cref="InvalidOperationException">Every place is taken.</exception>
+    /// <summary>Acquires the first free slot, and removes the leftovers of earlier runs from all free slots.</summary>
+    /// <exception cref="InvalidOperationException">All slots are in use.</exception>
     public static async Task<LabSlot> TakeAsync()
     {
         Directory.CreateDirectory(Root);
@@ -57,10 +58,10 @@ internal sealed class LabSlot : IAsyncDisposable
             else
                 slot.Release();
         }
-        return taken ?? throw new InvalidOperationException($"All {Slots} places in {Root} are taken.");
+        return taken ?? throw new InvalidOperationException($"All {Slots} test slots in {Root} are in use.");
     }
 
-    /// <summary>Removes what runs that ended badly have left.</summary>
+    /// <summary>Removes the resources left behind by runs that crashed or were killed.</summary>
     public static async Task CleanAllAsync() => await (await TakeAsync()).DisposeAsync();
 
     public async ValueTask DisposeAsync()
@@ -84,8 +85,8 @@ internal sealed class LabSlot : IAsyncDisposable
     }
 
     /// <summary>
-    /// Gives the place back as it is. The file stays: were it removed, another process could hold the lock of a file that nobody
-    /// finds any more.
+    /// Releases the slot without cleaning it. The lock file is not deleted, because another process could then lock the unlinked
+    /// file while a third process locks a new one.
     /// </summary>
     internal void Release() => _lock.Dispose();
 
@@ -101,7 +102,8 @@ internal sealed class LabSlot : IAsyncDisposable
                 await Command.RunAsync(Command.Program("kill", ["-KILL", .. pids]));
             await Command.RunAsync(Command.Program("ip", "netns", "delete", name));
         }
-        // A namespace's links go some time after it; an end out here takes the other one with it at once.
+        // The kernel removes the links of a deleted namespace asynchronously. Deleting the host side of a veth pair removes both
+        // ends immediately.
         foreach (var link in Directory.GetDirectories("/sys/class/net", $"{Bridge}v*"))
             await Command.RunAsync(Command.Program("ip", "link", "delete", Path.GetFileName(link)));
         if (Directory.Exists($"/sys/class/net/{Bridge}"))

@@ -1,13 +1,12 @@
-// LabTables.cs - results as tables of Markdown.
 using System.Globalization;
 using System.Text;
 
 namespace Firecloud.Lab;
 
-/// <summary>Tables.</summary>
+/// <summary>Formats scenario results as Markdown tables.</summary>
 internal static class LabTables
 {
-    /// <summary>One run: a line per scenario.</summary>
+    /// <summary>Formats the results of one run, with one row per scenario.</summary>
     public static string Of(IReadOnlyList<ScenarioResult> results)
     {
         var lines = new List<string[]>
@@ -15,13 +14,13 @@ internal static class LabTables
             (string[])
                 [
                     "scenario",
-                    "served all along",
+                    "always available",
                     "longest gap",
                     "after healing",
-                    "back after",
-                    "started in",
-                    "slowest no",
-                    "errors that should not be",
+                    "recovery time",
+                    "startup time",
+                    "slowest rejection",
+                    "unexpected errors",
                     "other errors",
                     "done",
                     "linearizable",
@@ -58,8 +57,8 @@ internal static class LabTables
     }
 
     /// <summary>
-    /// Several runs side by side: of each the longest gap during the fault, after the healing, and of every client of a node at
-    /// all.
+    /// Formats several runs side by side. For each run, the columns show the longest gap during the fault, the longest gap after
+    /// healing, and the longest overall gap of each client.
     /// </summary>
     public static string SideBySide(IReadOnlyList<IReadOnlyList<ScenarioResult>> runs)
     {

@@ -1,12 +1,13 @@
-// Expectations.cs - when each client has to be served, computed from the votes and from what was done to nodes and links.
+// Computes when each client must be served, based on the votes and the injected faults.
 //
-// The client of a node has to be served while its node runs and has, over any chain of running nodes, a way to a quorum of votes
-// and a way back from each of them. The client that knows all has to be served while any node's client has.
-// WATCH    while a fault is being carried out only those have to be served that have to both before and after it. A node that was
-//          started counts, also for the others, from the moment its own client was served first.
+// A node's client must be served while the node is running and can exchange messages with a quorum of votes, directly or through
+// other running nodes. The library client, which can use any node, must be served whenever any node's client must be served.
+//
+// While a fault is being applied, a client must be served only if it must be served both before and after the fault. A restarted
+// node counts as running from the first successful operation of its own client.
 namespace Firecloud.Lab;
 
-/// <summary>Who had to be served, and when.</summary>
+/// <summary>The intervals in which each client must be served.</summary>
 internal sealed class Expectations
 {
     private readonly List<Span>[] _served;
@@ -27,22 +28,26 @@ internal sealed class Expectations
         ];
     }
 
-    /// <summary>Situations and when they began.</summary>
+    /// <summary>Gets the successive fault states of the cluster and their start times.</summary>
     public IReadOnlyList<(long AtUs, Situation Now)> Situations { get; }
 
-    /// <summary>How long nodes that were started took until their client was served.</summary>
+    /// <summary>
+    /// Gets the time from each node start to the first successful operation of that node's client, in microseconds.
+    /// </summary>
     public IReadOnlyList<long> StartsUs { get; }
 
-    /// <summary>Stretches in which something was not as it should be.</summary>
+    /// <summary>Gets the intervals in which at least one fault was active.</summary>
     public IReadOnlyList<Span> Sick { get; }
 
-    /// <summary>From then on everything was as it should be; the end where it never was.</summary>
+    /// <summary>
+    /// Gets the time from which the cluster remained healthy, or the end of the scenario if the cluster did not recover.
+    /// </summary>
     public long HealthyFromUs { get; }
 
-    /// <summary>Stretches in which a client had to be served.</summary>
+    /// <summary>Returns the intervals in which a client must be served.</summary>
     public IReadOnlyList<Span> Of(int client) => _served[client];
 
-    /// <summary>Nodes whose clients had to be served all the time.</summary>
+    /// <summary>Returns the names of the nodes whose clients must be served throughout the scenario.</summary>
     public string AlwaysServed(int members, long endUs) =>
         string.Concat(
             Enumerable
@@ -51,12 +56,12 @@ internal sealed class Expectations
                 .Select(n => Scenario.NodeNames[n])
         );
 
-    /// <summary>Computes it.</summary>
-    /// <param name="votes">Of each node.</param>
-    /// <param name="changes">What was done, in order.</param>
-    /// <param name="samples">In order of return.</param>
-    /// <param name="beginUs">When the load began; everything is healthy then.</param>
-    /// <param name="endUs">When it ended.</param>
+    /// <summary>Computes the expected availability from the injected faults and the client samples.</summary>
+    /// <param name="votes">The number of votes of each node.</param>
+    /// <param name="changes">The applied faults, in chronological order.</param>
+    /// <param name="samples">The client samples, ordered by completion time.</param>
+    /// <param name="beginUs">The time at which the load started, in microseconds. The cluster is healthy at that time.</param>
+    /// <param name="endUs">The time at which the load ended, in microseconds.</param>
     public static Expectations Compute(
         IReadOnlyList<int> votes,
         IReadOnlyList<Change> changes,

@@ -1,46 +1,53 @@
-// Gaps.cs - the longest time without a success, and what went wrong, of one client.
 namespace Firecloud.Lab;
 
-/// <summary>What a client saw.</summary>
+/// <summary>The availability and the errors that one client observed during a scenario.</summary>
 internal sealed record ClientResult
 {
-    /// <summary>The client: M, a, b, c, or all.</summary>
+    /// <summary>Gets the client name: M, a, b or c for a single-node client, or "all" for the library client.</summary>
     public required string Client { get; init; }
 
-    /// <summary>Operations done.</summary>
+    /// <summary>Gets the number of successful operations.</summary>
     public required int Done { get; init; }
 
     /// <summary>
-    /// Longest time without a success before everything was healthy again, while the client had to be served; ms, null where it
-    /// never had to.
+    /// Gets the longest time without a successful operation during the fault, in milliseconds. Only intervals in which the client
+    /// must be served count, and the value is null if there were none.
     /// </summary>
     public double? FaultMs { get; init; }
 
-    /// <summary>The same from then on.</summary>
+    /// <summary>
+    /// Gets the longest time without a successful operation after the cluster healed, in milliseconds, or null if not applicable.
+    /// </summary>
     public double? HealedMs { get; init; }
 
     /// <summary>
-    /// Longest time to the first success, from when its node could serve again; ms, null where it always could.
+    /// Gets the longest time from the moment the client's node could serve again to the first successful operation, in
+    /// milliseconds. The value is null if the node could always serve.
     /// </summary>
     public double? BackMs { get; init; }
 
     /// <summary>
-    /// Longest wait for any answer to a call that began while its node ran and could not serve; ms, null where there was none.
+    /// Gets the longest response time of an operation that started while the node was running but could not serve, in
+    /// milliseconds. The value is null if there was no such operation.
     /// </summary>
     public double? SlowestNoMs { get; init; }
 
-    /// <summary>Longest time without a success at all, whether the client had to be served or not; ms.</summary>
+    /// <summary>
+    /// Gets the longest time without a successful operation in the entire scenario, in milliseconds, including intervals in which
+    /// the client need not be served.
+    /// </summary>
     public required double LongestMs { get; init; }
 
-    /// <summary>Operations that were not done, by what was said, whether expected or not.</summary>
+    /// <summary>Gets the number of failed operations by error category, including expected failures.</summary>
     public required IReadOnlyDictionary<string, int> Errors { get; init; }
 
     /// <summary>
-    /// Of them, those whose whole time lay in a stretch in which the client had to be served, and had been since it began.
+    /// Gets the number of failed operations by error category, counting only operations that ran entirely within an interval in
+    /// which the client must be served.
     /// </summary>
     public required IReadOnlyDictionary<string, int> Unexpected { get; init; }
 
-    /// <summary>The errors in one line.</summary>
+    /// <summary>Formats error counts as one line, most frequent first.</summary>
     public static string Line(IReadOnlyDictionary<string, int> errors) =>
         string.Join(
             ", ",
@@ -48,18 +55,18 @@ internal sealed record ClientResult
         );
 }
 
-/// <summary>Computes it from the samples.</summary>
+/// <summary>Computes availability gaps and error counts from client samples.</summary>
 internal static class Gaps
 {
-    /// <summary>The name of a client.</summary>
+    /// <summary>Returns the display name of a client.</summary>
     public static string NameOf(int client, int members) => client < members ? Scenario.NodeNames[client].ToString() : "all";
 
-    /// <summary>One client's result.</summary>
-    /// <param name="client">Its number.</param>
-    /// <param name="members">How many nodes.</param>
-    /// <param name="samples">Of all clients, in order of return.</param>
-    /// <param name="expectations">When it had to be served.</param>
-    /// <param name="endUs">When the load ended.</param>
+    /// <summary>Computes the result of one client.</summary>
+    /// <param name="client">The index of the client.</param>
+    /// <param name="members">The number of nodes.</param>
+    /// <param name="samples">The samples of all clients, ordered by completion time.</param>
+    /// <param name="expectations">The intervals in which each client must be served.</param>
+    /// <param name="endUs">The time at which the load ended, in microseconds.</param>
     public static ClientResult Of(int client, int members, IEnumerable<Sample> samples, Expectations expectations, long endUs)
     {
         var own = samples.Where(s => s.Client == client).ToList();
@@ -73,12 +80,12 @@ internal static class Gaps
         var settled = new List<Span>();
         foreach (var span in served)
         {
-            // What happens before the scenario begins is the warming up.
+            // Operations before time 0 belong to the warm-up and are ignored.
             var returns = span.FromUs > 0;
             var times = done.Where(t => t >= Math.Max(0, span.FromUs) && t <= span.ToUs).ToList();
             if (returns)
                 back = Longer(back, (times.Count > 0 ? times[0] : span.ToUs) - span.FromUs);
-            // A client that comes back begins to be measured with its first success.
+            // After an expected outage, gaps are measured from the client's first successful operation.
             var first = returns
                 ? times.Count > 0
                     ? times[0]
@@ -108,7 +115,7 @@ internal static class Gaps
         };
     }
 
-    // Stretches between the times, with those at both ends.
+    // Returns the intervals between consecutive times, including the intervals at the start and at the end.
     private static IEnumerable<Span> Between(IReadOnlyList<long> times, long fromUs, long toUs)
     {
         var last = fromUs;
@@ -120,8 +127,8 @@ internal static class Gaps
         yield return new Span(last, toUs);
     }
 
-    // Of a node that runs, of calls that began while it could not serve: what was under way before may have been done, and waits
-    // until it is known.
+    // Returns the longest response time while the node was running but could not serve. Operations that started earlier are
+    // excluded, because they may have been applied and must wait for their outcome.
     private static double? SlowestNo(int client, int members, List<Sample> own, Expectations expectations, long endUs)
     {
         if (client >= members)

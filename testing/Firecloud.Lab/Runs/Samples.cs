@@ -1,31 +1,36 @@
 namespace Firecloud.Lab;
 
 /// <summary>
-/// How one operation of a client ended. Times are microseconds from the begin of the scenario; before it they are negative.
+/// The timing and outcome of one client operation. Times are in microseconds since the start of the scenario, and are negative
+/// during the warm-up.
 /// </summary>
-/// <param name="Client">0 to members - 1: the client of that node; members: the one that knows all.</param>
-/// <param name="CallUs">When it began.</param>
-/// <param name="ReturnUs">When it ended.</param>
-/// <param name="Error">null: done. Else what was said, one of a few kinds.</param>
-/// <param name="IsUnknown">Whether it may have been done.</param>
-/// <param name="Text">The operation and its answer, for people.</param>
+/// <param name="Client">
+/// The index of the node that the client uses, or the member count for the library client, which can use any node.
+/// </param>
+/// <param name="CallUs">The time at which the operation started.</param>
+/// <param name="ReturnUs">The time at which the operation completed.</param>
+/// <param name="Error">A short error category, or null if the operation succeeded.</param>
+/// <param name="IsUnknown">True if the outcome is unknown, so the operation may have been applied.</param>
+/// <param name="Text">A human-readable description of the operation and its result.</param>
 internal sealed record Sample(int Client, long CallUs, long ReturnUs, string? Error, bool IsUnknown, string Text = "")
 {
     public bool IsDone => Error is null;
 }
 
-/// <summary>A fault as it was carried out.</summary>
-/// <param name="BeginUs">Before the first command.</param>
-/// <param name="EndUs">After the last one.</param>
-/// <param name="Fault">What was done.</param>
+/// <summary>A fault and the time interval in which it was applied.</summary>
+/// <param name="BeginUs">The time before the first command of the fault, in microseconds.</param>
+/// <param name="EndUs">The time after the last command of the fault, in microseconds.</param>
+/// <param name="Fault">The fault that was applied.</param>
 internal sealed record Change(long BeginUs, long EndUs, Fault Fault);
 
-/// <summary>A stretch of time, microseconds.</summary>
+/// <summary>A time interval, in microseconds.</summary>
 internal readonly record struct Span(long FromUs, long ToUs)
 {
     public long Length => ToUs - FromUs;
 
-    /// <summary>The part that lies within another; empty ones have a length of 0 or less.</summary>
+    /// <summary>
+    /// Returns the intersection with another interval. The length is 0 or negative if the intervals do not overlap.
+    /// </summary>
     public Span Within(Span other) => new(Math.Max(FromUs, other.FromUs), Math.Min(ToUs, other.ToUs));
 
     public bool Contains(Span other) => other.FromUs >= FromUs && other.ToUs <= ToUs;

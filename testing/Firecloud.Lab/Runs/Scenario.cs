@@ -1,107 +1,113 @@
-// Scenario.cs - what happens to the nodes, and when. ScenarioFile reads it from a text; docs/lab.md describes the format.
+// A scenario is a timed sequence of faults. ScenarioFile parses scenarios, and docs/lab.md describes the format.
 //
-// Nodes are named by what they are: M is the master (of etcd: the leader when the scenario begins), a, b and c the others,
-// numbers 0 to 3. Links are directed: the arc (from, to) is what carries datagrams from one to the other.
+// Nodes are named by role and numbered from 0 to 3. M is the master (for etcd, the leader at the start of the scenario), and a, b
+// and c are the other nodes. Links are directed: the arc (from, to) carries datagrams in one direction.
 namespace Firecloud.Lab;
 
 internal enum FaultKind
 {
-    /// <summary>Arcs carry nothing any more.</summary>
+    /// <summary>The given links drop all packets.</summary>
     Cut,
 
-    /// <summary>Arcs carry everything again.</summary>
+    /// <summary>The given links deliver all packets again.</summary>
     Heal,
 
-    /// <summary>Arcs lose datagrams by chance, a share of Amount.</summary>
+    /// <summary>The given links drop packets at random, with the probability in <see cref="Fault.Amount"/>.</summary>
     Loss,
 
-    /// <summary>kill -9.</summary>
+    /// <summary>The node is killed with SIGKILL.</summary>
     Kill,
 
-    /// <summary>SIGTERM: leave in good order.</summary>
+    /// <summary>The node shuts down gracefully on SIGTERM.</summary>
     Terminate,
 
-    /// <summary>A node that is down is started.</summary>
+    /// <summary>A stopped node is started.</summary>
     Start,
 
-    /// <summary>kill -9, and started at once.</summary>
+    /// <summary>The node is killed with SIGKILL and restarted immediately.</summary>
     Restart,
 
-    /// <summary>SIGSTOP.</summary>
+    /// <summary>The node is paused with SIGSTOP.</summary>
     Pause,
 
-    /// <summary>SIGCONT.</summary>
+    /// <summary>The paused node is resumed with SIGCONT.</summary>
     Resume,
 
-    /// <summary>The folder of a node that is down is emptied.</summary>
+    /// <summary>The data directory of a stopped node is emptied.</summary>
     Wipe,
 
-    /// <summary>Another machine, with an address of its own, takes the place of a node that is down.</summary>
+    /// <summary>A new node with a different address replaces a stopped node.</summary>
     Renew,
 
-    /// <summary>An operator makes the node the master.</summary>
+    /// <summary>An admin command makes the node the master.</summary>
     Promote,
 
-    /// <summary>One member more: another machine, on the node's host.</summary>
+    /// <summary>An additional member joins the cluster and runs on the given node's host.</summary>
     Grow,
 
-    /// <summary>That one leaves again.</summary>
+    /// <summary>The member that was added by <see cref="Grow"/> is removed.</summary>
     Shrink,
 
-    /// <summary>An operator removes the node from the cluster, and it stops. Wiped and started it is added again.</summary>
+    /// <summary>
+    /// An admin command removes the node from the cluster, and the node stops. Wiping and starting the node adds it again.
+    /// </summary>
     Remove,
 
-    /// <summary>The node's disk has no room any more.</summary>
+    /// <summary>The node's disk is filled until no free space remains.</summary>
     Fill,
 
-    /// <summary>The disk has room again.</summary>
+    /// <summary>The space on the node's disk is freed again.</summary>
     Free,
 
-    /// <summary>The node's wall clock jumps by Amount seconds.</summary>
+    /// <summary>The node's wall clock is offset by <see cref="Fault.Amount"/> seconds.</summary>
     Clock,
 }
 
-/// <summary>One thing that is done to nodes or links.</summary>
-/// <param name="Kind">What.</param>
-/// <param name="Text">As it was written.</param>
+/// <summary>A fault that is applied to nodes or links.</summary>
+/// <param name="Kind">The kind of fault.</param>
+/// <param name="Text">The text of the fault in the scenario file.</param>
 internal sealed record Fault(FaultKind Kind, string Text)
 {
-    /// <summary>Numbers of the nodes it is done to.</summary>
+    /// <summary>Gets the indexes of the affected nodes.</summary>
     public IReadOnlyList<int> Nodes { get; init; } = [];
 
-    /// <summary>Arcs it is done to.</summary>
+    /// <summary>Gets the affected directed links.</summary>
     public IReadOnlyList<(int From, int To)> Arcs { get; init; } = [];
 
-    /// <summary>Loss: a share, 0 to 1. Clock: seconds, negative for back.</summary>
+    /// <summary>Gets the loss probability (0 to 1) for a Loss fault, or the clock offset in seconds for a Clock fault.</summary>
     public double Amount { get; init; }
 }
 
-/// <summary>A fault and its time.</summary>
-/// <param name="AtMs">Milliseconds from the begin of the scenario.</param>
-/// <param name="Fault">What is done.</param>
+/// <summary>A fault and the time at which it is applied.</summary>
+/// <param name="AtMs">The time since the start of the scenario, in milliseconds.</param>
+/// <param name="Fault">The fault to apply.</param>
 internal sealed record Step(long AtMs, Fault Fault);
 
-/// <summary>Faults in the order of their times.</summary>
-/// <param name="Name">The file's name without its ending.</param>
-/// <param name="About">One sentence.</param>
-/// <param name="TargetMs">The longest time without a success that is aimed at, for clients whose node can reach a quorum.</param>
-/// <param name="BackMs">The same for clients whose node could not, from the moment it can.</param>
-/// <param name="EndMs">How long it lasts.</param>
-/// <param name="Steps">The faults.</param>
+/// <summary>A timed sequence of faults and its availability targets.</summary>
+/// <param name="Name">The name of the scenario file, without its extension.</param>
+/// <param name="About">A one-sentence description of the scenario.</param>
+/// <param name="TargetMs">
+/// The target for the longest time without a successful operation while a client's node can reach a quorum, in milliseconds.
+/// </param>
+/// <param name="BackMs">
+/// The target for the time to the first successful operation after a client's node regains a quorum, in milliseconds.
+/// </param>
+/// <param name="EndMs">The duration of the scenario, in milliseconds.</param>
+/// <param name="Steps">The faults, in chronological order.</param>
 internal sealed record Scenario(string Name, string About, int TargetMs, int BackMs, long EndMs, IReadOnlyList<Step> Steps)
 {
     public const string NodeNames = "Mabc";
 
-    /// <summary>So many more want one lock all the while.</summary>
+    /// <summary>Gets the number of additional processes that compete for one lock during the scenario.</summary>
     public int Locks { get; init; }
 
-    /// <summary>So many more watch keys all the while.</summary>
+    /// <summary>Gets the number of additional clients that watch keys during the scenario.</summary>
     public int Watchers { get; init; }
 
-    /// <summary>Whether a kind of fault is in it.</summary>
+    /// <summary>Returns true if the scenario contains a fault of the given kind.</summary>
     public bool Has(FaultKind kind) => Steps.Any(s => s.Fault.Kind == kind);
 
-    /// <summary>The same in another length: all times in proportion.</summary>
+    /// <summary>Returns a copy of the scenario with all times scaled to the given total duration.</summary>
     public Scenario Lasting(long milliseconds) =>
         this with
         {
@@ -110,9 +116,9 @@ internal sealed record Scenario(string Name, string About, int TargetMs, int Bac
         };
 
     /// <summary>
-    /// The same without the nodes that a smaller group does not have; null where nothing of the faults is left.
+    /// Returns a copy of the scenario without the nodes that a smaller cluster lacks, or null if no faults remain.
     /// </summary>
-    /// <param name="members">3 or 4.</param>
+    /// <param name="members">The cluster size, 3 or 4.</param>
     public Scenario? For(int members)
     {
         var steps = Steps
@@ -132,5 +138,7 @@ internal sealed record Scenario(string Name, string About, int TargetMs, int Bac
     }
 }
 
-/// <summary>A scenario's text is wrong; the message names file, line and what is allowed.</summary>
+/// <summary>
+/// Thrown when a scenario or a command-line argument is invalid. The message gives the location and the valid values.
+/// </summary>
 internal sealed class ScenarioException(string message) : Exception(message);

@@ -1,21 +1,21 @@
-// ScenarioFile.cs - reads scenarios from their text (docs/lab.md): a line "about TEXT", "target N ms", "back N ms", "at SECONDS
-// FAULT …", "end SECONDS"; # begins a comment. Everything is checked when it is read: names, times, and that each fault can be
-// done then.
+// A scenario file consists of the lines "about TEXT", "target N ms", "back N ms", "at SECONDS FAULT …" and "end SECONDS", and #
+// starts a comment (see docs/lab.md). The parser validates names and times, and checks that each fault is possible in the state
+// at that time.
 using System.Globalization;
 
 namespace Firecloud.Lab;
 
-/// <summary>The text form of scenarios.</summary>
+/// <summary>Parses scenario files.</summary>
 internal static class ScenarioFile
 {
     private const int Nodes = 4;
     private const double MostSeconds = 600;
 
-    /// <summary>The folder with the scenarios, beside the program.</summary>
+    /// <summary>Gets the scenario directory, which is next to the executable.</summary>
     public static string Folder => Path.Combine(AppContext.BaseDirectory, "scenarios");
 
-    /// <summary>All scenarios, by name.</summary>
-    /// <exception cref="ScenarioException">A file is wrong.</exception>
+    /// <summary>Loads all scenarios, ordered by name.</summary>
+    /// <exception cref="ScenarioException">A scenario file is invalid.</exception>
     public static IReadOnlyList<Scenario> All() =>
         [
             .. Directory
@@ -24,10 +24,10 @@ internal static class ScenarioFile
                 .Select(f => Parse(Path.GetFileNameWithoutExtension(f), File.ReadAllText(f))),
         ];
 
-    /// <summary>Reads one scenario.</summary>
-    /// <param name="name">Its name.</param>
-    /// <param name="text">Its lines.</param>
-    /// <exception cref="ScenarioException">The text is wrong.</exception>
+    /// <summary>Parses one scenario.</summary>
+    /// <param name="name">The name of the scenario.</param>
+    /// <param name="text">The contents of the scenario file.</param>
+    /// <exception cref="ScenarioException">The scenario is invalid.</exception>
     public static Scenario Parse(string name, string text)
     {
         var (about, target, back, end, locks, watchers) = ("", 250, 1000, 0L, 0, 0);
@@ -64,7 +64,7 @@ internal static class ScenarioFile
                     case ["at", var number, .. var fault] when fault.Length > 0:
                         var at = (long)(Number(number, 0, MostSeconds) * 1000);
                         if (steps.Count > 0 && at < steps[^1].AtMs)
-                            throw new ScenarioException($"{number} s is before the line above it.");
+                            throw new ScenarioException($"The time {number} s is earlier than the time of the previous fault.");
                         foreach (var each in Faults(fault))
                         {
                             situation = situation.With(each);
@@ -73,7 +73,7 @@ internal static class ScenarioFile
                         break;
                     default:
                         throw new ScenarioException(
-                            $"'{lines[i].Trim()}' is not a line: about TEXT, target N ms, back N ms, locks N, watchers N, at SECONDS FAULT …, or end SECONDS."
+                            $"Invalid line '{lines[i].Trim()}'. Expected: about TEXT, target N ms, back N ms, locks N, watchers N, at SECONDS FAULT …, or end SECONDS."
                         );
                 }
             }
@@ -83,13 +83,13 @@ internal static class ScenarioFile
             }
         }
         if (about.Length == 0)
-            throw new ScenarioException($"{name}: a line 'about TEXT' is missing.");
+            throw new ScenarioException($"{name}: the required line 'about TEXT' is missing.");
         if (end == 0)
-            throw new ScenarioException($"{name}: a line 'end SECONDS' is missing.");
+            throw new ScenarioException($"{name}: the required line 'end SECONDS' is missing.");
         if (steps.Count > 0 && steps[^1].AtMs > end)
-            throw new ScenarioException($"{name}: it ends at {end} ms, before its last fault.");
+            throw new ScenarioException($"{name}: the scenario ends at {end} ms, before its last fault.");
         if (!situation.IsHealed)
-            throw new ScenarioException($"{name}: a scenario ends with everything healed and every node running.");
+            throw new ScenarioException($"{name}: the scenario must end with all faults healed and every node running.");
         return new Scenario(name, about, target, back, end, steps) { Locks = locks, Watchers = watchers };
     }
 
@@ -148,19 +148,19 @@ internal static class ScenarioFile
                 return [new Fault(FaultKind.Cut, text) { Arcs = [.. apart] }];
             default:
                 throw new ScenarioException(
-                    $"'{text}' is not a fault: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
+                    $"Invalid fault '{text}'. Valid faults: cut, heal, links, split, loss, kill, term, start, restart, pause, resume, wipe, renew, promote, grow, shrink, remove, fill, free, clock."
                 );
         }
     }
 
-    // X-Y is both directions, X>Y one; * stands for every other node.
+    // Parses links. X-Y means both directions, X>Y means one direction, and * stands for every other node.
     private static List<(int From, int To)> Arcs(string[] words)
     {
         var arcs = new List<(int, int)>();
         foreach (var word in words)
         {
             if (word.Length != 3 || word[1] is not ('-' or '>'))
-                throw new ScenarioException($"'{word}' is not a link: M-a (both ways), M>a (one way), M-* (all of M's).");
+                throw new ScenarioException($"Invalid link '{word}'. Use M-a (both directions), M>a (one direction) or M-* (all links of M).");
             foreach (var from in Ends(word[0]))
             {
                 foreach (var to in Ends(word[2]).Where(t => t != from))
@@ -171,7 +171,7 @@ internal static class ScenarioFile
                 }
             }
         }
-        return arcs.Count > 0 ? [.. arcs.Distinct()] : throw new ScenarioException("It names no link.");
+        return arcs.Count > 0 ? [.. arcs.Distinct()] : throw new ScenarioException("The fault must specify at least one link.");
     }
 
     private static IEnumerable<int> Ends(char name) => name == '*' ? Enumerable.Range(0, Nodes) : [NodeOf(name)];
@@ -181,12 +181,12 @@ internal static class ScenarioFile
     private static int[] NodesOf(string[] words) =>
         words.Length > 0
             ? [.. words.Select(w => w.Length == 1 ? NodeOf(w[0]) : throw NoNode(w))]
-            : throw new ScenarioException("It names no node.");
+            : throw new ScenarioException("The fault must specify at least one node.");
 
     private static int NodeOf(char name) =>
         Scenario.NodeNames.IndexOf(name) is >= 0 and var node ? node : throw NoNode(name.ToString());
 
-    private static ScenarioException NoNode(string name) => new($"'{name}' is not a node: M, a, b or c.");
+    private static ScenarioException NoNode(string name) => new($"Unknown node '{name}'. Use M, a, b or c.");
 
     private static double Number(string text, double least, double most) =>
         double.TryParse(text, NumberStyles.Float, CultureInfo.InvariantCulture, out var number)

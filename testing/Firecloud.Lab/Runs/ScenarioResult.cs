@@ -2,7 +2,7 @@ using System.Text.Json.Serialization;
 
 namespace Firecloud.Lab;
 
-/// <summary>What was recorded, for the drawing.</summary>
+/// <summary>The recorded faults and samples from which the timeline chart is drawn.</summary>
 internal sealed record Timeline(
     IReadOnlyList<Change> Changes,
     IReadOnlyList<Sample> Samples,
@@ -10,17 +10,17 @@ internal sealed record Timeline(
     long EndUs
 );
 
-/// <summary>What a scenario came to.</summary>
+/// <summary>The result of one scenario run.</summary>
 internal sealed record ScenarioResult
 {
-    /// <summary>An answer "no" may take so long, ms.</summary>
+    /// <summary>The target for the time that a node without a quorum takes to reject an operation, in milliseconds.</summary>
     public const double SlowNoMs = 1000;
 
     public required string Scenario { get; init; }
 
     public required string About { get; init; }
 
-    /// <summary>firecloud or etcd.</summary>
+    /// <summary>Gets the store under test: "firecloud" or "etcd".</summary>
     public required string Store { get; init; }
 
     public required int Members { get; init; }
@@ -31,38 +31,43 @@ internal sealed record ScenarioResult
 
     public required int BackTargetMs { get; init; }
 
-    /// <summary>Nodes whose clients had to be served all the time.</summary>
+    /// <summary>Gets the names of the nodes whose clients must be served throughout the scenario.</summary>
     public required string AlwaysServed { get; init; }
 
     public required IReadOnlyList<ClientResult> Clients { get; init; }
 
-    /// <summary>Operations in the history, those of the warming up included.</summary>
+    /// <summary>Gets the number of operations in the history, including the warm-up.</summary>
     public required int Operations { get; init; }
 
-    /// <summary>Ok, Violation or Undecided.</summary>
+    /// <summary>Gets the verdict of the linearizability checker: Ok, Violation or Undecided.</summary>
     public required string Checked { get; init; }
 
     public string? CheckedText { get; init; }
 
-    /// <summary>Longest that a timer of the lab's own process came late, ms.</summary>
+    /// <summary>Gets the longest timer delay in the test process, in milliseconds.</summary>
     public required double StallMs { get; init; }
 
-    /// <summary>Longest that the disk took to sync 4 KiB of the lab's own, ms; null where it was not measured.</summary>
+    /// <summary>
+    /// Gets the longest time that the disk probe took to sync 4 KiB, in milliseconds, or null if it was not measured.
+    /// </summary>
     public double? SlowestSyncMs { get; init; }
 
-    /// <summary>Longest that a node that was started took until its client was served; ms, null where none was started.</summary>
+    /// <summary>
+    /// Gets the longest time from a node start to the first successful operation of its client, in milliseconds, or null if no
+    /// node was started.
+    /// </summary>
     public double? StartMs { get; init; }
 
-    /// <summary>How often somebody had the lock; 0 where nobody wanted it.</summary>
+    /// <summary>Gets the number of lock acquisitions, or 0 if the scenario has no lock clients.</summary>
     public int Locked { get; init; }
 
-    /// <summary>Changes that watchers were told, all together; 0 where nobody watched.</summary>
+    /// <summary>Gets the total number of change events that watchers received, or 0 if the scenario has no watchers.</summary>
     public int Watched { get; init; }
 
-    /// <summary>How often a watcher was told that changes may have been missed.</summary>
+    /// <summary>Gets the number of gap events, which notify a watcher that changes may have been missed.</summary>
     public int WatchGaps { get; init; }
 
-    /// <summary>What else went wrong, in words.</summary>
+    /// <summary>Gets descriptions of the failures other than linearizability violations.</summary>
     public required IReadOnlyList<string> Troubles { get; init; }
 
     [JsonIgnore]
@@ -71,12 +76,12 @@ internal sealed record ScenarioResult
     [JsonIgnore]
     public string Name => $"{Store} {Members}";
 
-    /// <summary>A wrong history, or a node that did not come back: what no target excuses.</summary>
+    /// <summary>Gets the correctness failures, such as a non-linearizable history or a node that did not recover.</summary>
     [JsonIgnore]
     public IReadOnlyList<string> Failures =>
         [.. Checked == "Ok" ? Troubles : [.. Troubles, $"not linearizable ({Checked}): {CheckedText}"]];
 
-    /// <summary>What was aimed at and not reached.</summary>
+    /// <summary>Gets descriptions of the availability targets that were missed.</summary>
     [JsonIgnore]
     public IReadOnlyList<string> Missed
     {
@@ -85,12 +90,12 @@ internal sealed record ScenarioResult
             var missed = new List<string>();
             foreach (var client in Clients)
             {
-                Miss(client, "went without a success for", client.FaultMs, TargetMs);
-                Miss(client, "after the healing went without a success for", client.HealedMs, TargetMs);
-                Miss(client, "was served again only after", client.BackMs, BackTargetMs);
-                Miss(client, "waited for a no for", client.SlowestNoMs, SlowNoMs);
+                Miss(client, "had no successful operation for", client.FaultMs, TargetMs);
+                Miss(client, "had no successful operation after healing for", client.HealedMs, TargetMs);
+                Miss(client, "recovered only after", client.BackMs, BackTargetMs);
+                Miss(client, "waited for a rejection for", client.SlowestNoMs, SlowNoMs);
                 if (client.Unexpected.Count > 0)
-                    missed.Add($"client {client.Client} saw errors that should not be: {ClientResult.Line(client.Unexpected)}");
+                    missed.Add($"client {client.Client} received unexpected errors: {ClientResult.Line(client.Unexpected)}");
             }
             return missed;
 
@@ -102,7 +107,7 @@ internal sealed record ScenarioResult
         }
     }
 
-    /// <summary>The longest of all clients, and whose it was.</summary>
+    /// <summary>Returns the highest value of a metric over all clients, and the name of that client.</summary>
     public (double Ms, string Client)? Worst(Func<ClientResult, double?> of) =>
         Clients
             .Where(c => of(c) is not null)
@@ -111,7 +116,7 @@ internal sealed record ScenarioResult
             .Cast<(double, string)?>()
             .FirstOrDefault();
 
-    /// <summary>Errors of all clients, by what was said.</summary>
+    /// <summary>Returns the error counts of all clients, summed by error category.</summary>
     public IReadOnlyDictionary<string, int> Sum(Func<ClientResult, IReadOnlyDictionary<string, int>> of) =>
         Clients.SelectMany(c => of(c)).GroupBy(e => e.Key).ToDictionary(g => g.Key, g => g.Sum(e => e.Value));
 }

@@ -1,31 +1,34 @@
-// ScenarioRunner.cs - one scenario: a new cluster, clients at work, the faults at their times, and then the judgement of what was
-// recorded.
 using System.Globalization;
 using Firecloud.Testing.Checker;
 
 namespace Firecloud.Lab;
 
-/// <summary>Runs scenarios.</summary>
-/// <param name="peer">firecloud or etcd.</param>
-/// <param name="members">3 or 4.</param>
-/// <param name="folder">For the nodes' logs and histories that fail; null for none.</param>
+/// <summary>
+/// Runs a scenario on a new cluster: starts the client load, applies the faults at their scheduled times and checks the recorded
+/// history.
+/// </summary>
+/// <param name="peer">The store under test: "firecloud" or "etcd".</param>
+/// <param name="members">The cluster size, 3 or 4.</param>
+/// <param name="folder">The directory for node logs and failed histories, or null to write no files.</param>
 internal sealed class ScenarioRunner(string peer, int members, string? folder)
 {
     private const double SlowMs = 150;
     private static readonly TimeSpan WarmUp = TimeSpan.FromSeconds(2);
     private static readonly TimeSpan StartPatience = TimeSpan.FromSeconds(60);
 
-    /// <summary>How long a client waits for one answer.</summary>
+    /// <summary>Gets the timeout of each client operation.</summary>
     public TimeSpan Patience { get; init; } = TimeSpan.FromSeconds(2);
 
-    /// <summary>A HOCON file with further settings of Firecloud's nodes; null for none.</summary>
+    /// <summary>
+    /// Gets the path of a HOCON file with additional settings for the Firecloud nodes, or null if there is none.
+    /// </summary>
     public string? Settings { get; init; }
 
     /// <summary>Runs one scenario.</summary>
     /// <param name="scenario">The scenario, which must name only nodes that exist.</param>
     /// <param name="seed">The seed of the load.</param>
-    /// <param name="stop">Cancels the run.</param>
-    /// <exception cref="InvalidOperationException">The lab itself failed.</exception>
+    /// <param name="stop">A token that cancels the run.</param>
+    /// <exception cref="InvalidOperationException">The test infrastructure failed, or a node exited during startup.</exception>
     /// <exception cref="TimeoutException">The nodes did not start serving before the timeout.</exception>
     public async Task<ScenarioResult> RunAsync(Scenario scenario, int seed, CancellationToken stop)
     {
@@ -73,7 +76,7 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
         }
     }
 
-    // M is the master; who else has that number takes its place.
+    // Maps scenario nodes to members. Node 0 (M) is always the master, so the master and member 0 swap positions.
     private int[] Places(int master)
     {
         var places = Enumerable.Range(0, members).ToArray();
@@ -92,7 +95,7 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
     {
         var changes = new List<Change>();
         var situation = Situation.Healthy(places.Length);
-        // Faults of one time are carried out together.
+        // Faults with the same scheduled time are applied concurrently.
         var lateUs = 0L;
         foreach (var group in scenario.Steps.GroupBy(s => s.AtMs))
         {
@@ -117,7 +120,8 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
         await UntilAsync(scenario.EndMs);
         return changes;
 
-        // How fast a process starts is the machine's: what comes next waits for it, and so does all that follows.
+        // Waits until all started nodes are serving, and delays the remaining schedule by that time, because startup time depends
+        // on the machine.
         async Task UpAsync()
         {
             var fromUs = load.NowUs;
@@ -178,8 +182,8 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
         var troubles = Enumerable
             .Range(0, members)
             .Where(n => last.Node(n) != NodeState.Up)
-            .Select(n => $"node {Scenario.NodeNames[n]} did not come back before the end")
-            .Concat(ended.Select(m => $"the process of node {Scenario.NodeNames[Array.IndexOf(places, m)]} has ended"))
+            .Select(n => $"node {Scenario.NodeNames[n]} did not recover before the scenario ended")
+            .Concat(ended.Select(m => $"the process of node {Scenario.NodeNames[Array.IndexOf(places, m)]} exited unexpectedly"))
             .ToList();
         return new ScenarioResult
         {
@@ -203,7 +207,8 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
         };
     }
 
-    // What may have been done, or took long; and the disk's slow syncs, so that one sees whose fault it was.
+    // Lists the slow operations and those with an unknown outcome. Slow disk syncs are included, so that delays can be attributed
+    // to the disk.
     private IEnumerable<string> Slow(IReadOnlyList<Sample> samples, IReadOnlyList<Span> syncs) =>
         samples
             .Where(s => s.ReturnUs >= 0 && (s.IsUnknown || s.ReturnUs - s.CallUs > SlowMs * 1000))
@@ -213,7 +218,7 @@ internal sealed class ScenarioRunner(string peer, int members, string? folder)
                     Text: $"client {Gaps.NameOf(s.Client, members), -3} {s.Error ?? "done"}: {s.Text}"
                 )
             )
-            .Concat(syncs.Where(s => s.Length > SlowMs / 3 * 1000).Select(s => (Of: s, Text: "the disk: a sync")))
+            .Concat(syncs.Where(s => s.Length > SlowMs / 3 * 1000).Select(s => (Of: s, Text: "slow disk sync")))
             .OrderBy(each => each.Of.FromUs)
             .Select(each =>
                 string.Create(

@@ -1,18 +1,17 @@
-// Situation.cs - how nodes and links are at one moment, and who can serve then. Pure: the network and the processes follow it.
 namespace Firecloud.Lab;
 
 internal enum NodeState
 {
     Up,
 
-    /// <summary>Its process was started; it has not answered yet.</summary>
+    /// <summary>The node's process has started but has not served an operation yet.</summary>
     Starting,
 
     Paused,
     Down,
 }
 
-/// <summary>Nodes and arcs. Immutable.</summary>
+/// <summary>An immutable snapshot of the state of all nodes and links, which determines which nodes can serve.</summary>
 internal sealed class Situation
 {
     private readonly NodeState[] _nodes;
@@ -26,7 +25,7 @@ internal sealed class Situation
 
     public int Members => _nodes.Length;
 
-    /// <summary>Everything is as it should be, but that nodes may still be starting.</summary>
+    /// <summary>Gets a value indicating whether no fault is active. Nodes may still be starting.</summary>
     public bool IsHealed =>
         _nodes.All(n => n is NodeState.Up or NodeState.Starting)
         && !_full.Any(f => f)
@@ -34,7 +33,7 @@ internal sealed class Situation
         && !_cut.Cast<bool>().Any(c => c)
         && _loss.Cast<double>().All(l => l == 0);
 
-    /// <summary>Everything is as it should be.</summary>
+    /// <summary>Gets a value indicating whether no fault is active and every node is serving.</summary>
     public bool IsHealthy => IsHealed && _nodes.All(n => n == NodeState.Up);
 
     public static Situation Healthy(int members) =>
@@ -50,11 +49,13 @@ internal sealed class Situation
 
     public bool IsCut(int from, int to) => _cut[from, to];
 
-    /// <summary>The share of datagrams that an arc loses.</summary>
+    /// <summary>Returns the fraction of packets that a directed link drops.</summary>
     public double LossOf(int from, int to) => _loss[from, to];
 
-    /// <summary>After a fault.</summary>
-    /// <exception cref="ScenarioException">It can't be done now, as a start of a node that runs.</exception>
+    /// <summary>Returns the state after a fault is applied.</summary>
+    /// <exception cref="ScenarioException">
+    /// The fault is not possible in this state, such as starting a node that is already running.
+    /// </exception>
     public Situation With(Fault fault)
     {
         var next = new Situation([.. _nodes], (bool[,])_cut.Clone(), (double[,])_loss.Clone(), [.. _full], [.. _clocks]);
@@ -65,15 +66,16 @@ internal sealed class Situation
         return next;
     }
 
-    /// <summary>A node that was starting serves.</summary>
+    /// <summary>Returns the state after a starting node has begun to serve.</summary>
     public Situation Ready(int node) =>
         new([.. _nodes.Select((s, i) => i == node ? NodeState.Up : s)], _cut, _loss, _full, _clocks);
 
     /// <summary>
-    /// Whether a node can reach a quorum and be reached by it, over any chain of running nodes, each direction by itself.
+    /// Returns true if a node can reach a quorum and be reached by that quorum, directly or through other running nodes. The two
+    /// directions may use different paths.
     /// </summary>
-    /// <param name="node">The node.</param>
-    /// <param name="votes">Of each node.</param>
+    /// <param name="node">The index of the node.</param>
+    /// <param name="votes">The number of votes of each node.</param>
     public bool Serves(int node, IReadOnlyList<int> votes)
     {
         if (_nodes[node] != NodeState.Up)
@@ -128,7 +130,7 @@ internal sealed class Situation
         if (!allowed)
         {
             throw new ScenarioException(
-                $"'{fault.Text}': node {Scenario.NodeNames[node]} is {_nodes[node]}{(_full[node] ? ", its disk full" : "")}."
+                $"Cannot apply '{fault.Text}': node {Scenario.NodeNames[node]} is {_nodes[node]}{(_full[node] ? " and its disk is full" : "")}."
             );
         }
         _nodes[node] = next;

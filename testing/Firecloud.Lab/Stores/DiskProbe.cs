@@ -1,10 +1,10 @@
-// DiskProbe.cs - how long the disk itself takes to sync, beside the nodes that share it: a pause of all clients at the moment of
-// a slow sync is the disk's.
+// Measures the sync latency of the disk that the nodes share, so that a client stall that coincides with a slow sync can be
+// attributed to the disk.
 using System.Collections.Concurrent;
 
 namespace Firecloud.Lab;
 
-/// <summary>Writes 4 KiB to a file of its own and syncs it, some fifty times a second.</summary>
+/// <summary>Writes and syncs 4 KiB in a separate file about fifty times per second.</summary>
 internal sealed class DiskProbe : IDisposable
 {
     private static readonly TimeSpan Pace = TimeSpan.FromMilliseconds(20);
@@ -15,9 +15,9 @@ internal sealed class DiskProbe : IDisposable
     private readonly FileStream _file;
     private readonly Thread _thread;
 
-    /// <summary>Begins.</summary>
-    /// <param name="folder">On the disk of the nodes.</param>
-    /// <param name="nowUs">Microseconds from the begin of the scenario.</param>
+    /// <summary>Starts the probe thread.</summary>
+    /// <param name="folder">A directory on the disk that the nodes use.</param>
+    /// <param name="nowUs">A function that returns the time since the start of the scenario, in microseconds.</param>
     public DiskProbe(string folder, Func<long> nowUs)
     {
         _nowUs = nowUs;
@@ -26,7 +26,7 @@ internal sealed class DiskProbe : IDisposable
         _thread.Start();
     }
 
-    /// <summary>When each sync, with its write, began and ended.</summary>
+    /// <summary>Gets the time interval of each write and sync.</summary>
     public IReadOnlyList<Span> Syncs => [.. _syncs];
 
     public void Dispose()

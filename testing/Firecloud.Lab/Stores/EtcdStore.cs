@@ -1,11 +1,10 @@
-// EtcdStore.cs - runs etcd members with the default settings (heartbeat 100 ms, election timeout 1 s).
 using System.Diagnostics;
 using System.Globalization;
 using Etcdserverpb;
 
 namespace Firecloud.Lab;
 
-/// <summary>Members of etcd.</summary>
+/// <summary>Runs etcd members with the default settings (heartbeat interval 100 ms, election timeout 1 s).</summary>
 internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(network, members)
 {
     private static readonly TimeSpan AdminTimeout = TimeSpan.FromSeconds(5);
@@ -30,7 +29,7 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
         return ServerProcess.Start(command.WithEnvironment(environment));
     }
 
-    // As its documentation says: a member whose disk is lost is removed, and added as a new one.
+    // The etcd documentation requires a member that lost its data to be removed and then added as a new member.
     public override async Task ReplaceAsync(int member)
     {
         using var other = new EtcdEndpoint(ClientUrl((member + 1) % Members));
@@ -56,7 +55,7 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
                 if (answer.Error is null)
                     break;
                 if (clock.Elapsed > Patience)
-                    throw new TimeoutException($"{ClientUrl(member)} does not serve: {answer.Error}.");
+                    throw new TimeoutException($"The etcd member at {ClientUrl(member)} did not start serving: {answer.Error}.");
                 await Task.Delay(50);
             }
         }
@@ -71,7 +70,7 @@ internal sealed class EtcdStore(LabNetwork network, int members) : LabStore(netw
             if (status.Header.MemberId == status.Leader)
                 return member;
         }
-        throw new InvalidOperationException("No member of etcd says that it leads.");
+        throw new InvalidOperationException("No etcd member reports that it is the leader.");
     }
 
     public override ILabClient ClientOf(int member) => new EtcdLabClient([ClientUrl(member)]);

@@ -5,7 +5,8 @@ using Firecloud.Protocol.Wire;
 namespace Firecloud.Lab;
 
 /// <summary>
-/// Nodes of Firecloud.Host, sealed, on disk, with default settings. Clients of one node speak the Redis protocol.
+/// Runs Firecloud.Host nodes with encryption, disk storage and otherwise default settings. Single-node clients use the Redis
+/// protocol.
 /// </summary>
 internal sealed class FirecloudStore : LabStore
 {
@@ -63,7 +64,7 @@ internal sealed class FirecloudStore : LabStore
 
     public override Task<int> MasterAsync() => Task.FromResult(0);
 
-    /// <summary>The machine has another port: that is another address, too.</summary>
+    /// <summary>Replaces a member with a node on a new port, which the cluster treats as a different address.</summary>
     public override async Task RenewAsync(int member)
     {
         var old = Addresses[member];
@@ -113,11 +114,11 @@ internal sealed class FirecloudStore : LabStore
 
     public override async Task<ILabClient> ClientOfAllAsync() => new LibraryLabClient(await ConnectAsync());
 
-    /// <summary>A client of all nodes.</summary>
+    /// <summary>Connects a library client that can use every node.</summary>
     public Task<FirecloudClient> ConnectAsync() =>
         FirecloudClient.ConnectAsync(Addresses, new FirecloudClientOptions { Secret = Secret, ConnectTimeout = Patience });
 
-    /// <summary>How to start one who wants a lock.</summary>
+    /// <summary>Returns the start information for a process that competes for the test lock.</summary>
     public ProcessStartInfo LockHolder(int seed) => Lab.LockHolder.Start(seed, Addresses, Secret);
 
     public override async ValueTask DisposeAsync()

@@ -1,10 +1,10 @@
-// LabNodes.cs - injects a scenario's faults into the processes, disks and clocks of either store. "ip netns exec" replaces itself
-// with the node, so a signal to the process ID reaches the node.
+// Injects a scenario's faults into the processes, disks and clocks of either store. "ip netns exec" replaces itself with the
+// node, so a signal to the process ID reaches the node.
 using System.Globalization;
 
 namespace Firecloud.Lab;
 
-/// <summary>The processes of one run.</summary>
+/// <summary>The node processes of one scenario run.</summary>
 internal sealed class LabNodes : IAsyncDisposable
 {
     private const int DiskMebibytes = 700;
@@ -25,17 +25,17 @@ internal sealed class LabNodes : IAsyncDisposable
     private LabNodes(LabStore store, bool clocks) =>
         (_store, _clocks, _nodes) = (store, clocks, new ServerProcess?[store.Members]);
 
-    /// <summary>What a member's processes printed.</summary>
+    /// <summary>Returns the combined output of all processes that ran as the given member.</summary>
     public string LogOf(int member) =>
         string.Concat(_logs.Where(l => l.StartsWith($"[{member}]", StringComparison.Ordinal))) + _nodes[member]?.Log;
 
-    /// <summary>Members whose process has ended by itself.</summary>
+    /// <summary>Returns the members that should be running but whose process has exited.</summary>
     public IReadOnlyList<int> Ended(Func<int, bool> shouldRun) =>
         [.. Enumerable.Range(0, _nodes.Length).Where(i => shouldRun(i) && _nodes[i] is not { IsRunning: true })];
 
     /// <summary>Starts all nodes.</summary>
-    /// <param name="store">Of it.</param>
-    /// <param name="scenario">What will be done to them: some need a disk of their own, or a clock.</param>
+    /// <param name="store">The store whose nodes are started.</param>
+    /// <param name="scenario">The scenario, which determines whether the nodes need a size-limited disk or a fake clock.</param>
     public static async Task<LabNodes> StartAsync(LabStore store, Scenario scenario)
     {
         var nodes = new LabNodes(store, scenario.Has(FaultKind.Clock));
@@ -59,7 +59,7 @@ internal sealed class LabNodes : IAsyncDisposable
         }
     }
 
-    /// <summary>Does something to a member.</summary>
+    /// <summary>Applies a fault to a member.</summary>
     public async Task DoAsync(Fault fault, int member)
     {
         switch (fault.Kind)
@@ -119,7 +119,7 @@ internal sealed class LabNodes : IAsyncDisposable
                 SetClock(member, fault.Amount);
                 break;
             default:
-                break; // links: the network does it
+                break; // Link faults are applied by LabNetwork.
         }
     }
 
@@ -141,11 +141,11 @@ internal sealed class LabNodes : IAsyncDisposable
         if (_clocks)
         {
             var library = FakeTimes.FirstOrDefault(File.Exists)
-                ?? throw new InvalidOperationException("This scenario needs libfaketime (package faketime).");
+                ?? throw new InvalidOperationException("This scenario requires libfaketime. Install the package faketime.");
             environment["LD_PRELOAD"] = library;
             environment["FAKETIME_TIMESTAMP_FILE"] = ClockFile(member);
             environment["FAKETIME_CACHE_DURATION"] = "1";
-            // Only the wall clock jumps; and waits that rest on the other one stay as they are (else .NET's return at once).
+            // Fake only the wall clock. The monotonic fix is disabled because it makes timed waits in .NET return immediately.
             environment["FAKETIME_DONT_FAKE_MONOTONIC"] = "1";
             environment["FAKETIME_FORCE_MONOTONIC_FIX"] = "0";
         }
@@ -156,7 +156,7 @@ internal sealed class LabNodes : IAsyncDisposable
     {
         if (!_clocks)
             return;
-        // In place of the file at one moment: a node may be reading it.
+        // Replace the file atomically, because a node may be reading it.
         File.WriteAllText(ClockFile(member) + ".new", seconds.ToString("+0.###;-0.###", CultureInfo.InvariantCulture) + "\n");
         File.Move(ClockFile(member) + ".new", ClockFile(member), overwrite: true);
     }
@@ -178,7 +178,7 @@ internal sealed class LabNodes : IAsyncDisposable
             Command.Program("mount", "-t", "tmpfs", "-o", $"size={DiskMebibytes}m", "tmpfs", folder)
         );
         if (finished.ExitCode != 0)
-            throw new InvalidOperationException($"A small disk can't be mounted: {finished.Errors.Trim()}");
+            throw new InvalidOperationException($"Failed to mount a size-limited tmpfs: {finished.Errors.Trim()}");
         _mounts.Add(folder);
     }
 

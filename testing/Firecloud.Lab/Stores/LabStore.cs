@@ -1,64 +1,67 @@
-// LabStore.cs - what the lab has to know of a store: how its nodes are started, when all of them serve, and how clients reach
-// them.
 namespace Firecloud.Lab;
 
-/// <summary>A store whose nodes the lab starts and ends.</summary>
-/// <param name="network">Where they live.</param>
-/// <param name="members">How many.</param>
+/// <summary>A store under test. Subclasses define how to start the nodes, check their readiness and create clients.</summary>
+/// <param name="network">The network in which the nodes run.</param>
+/// <param name="members">The number of members.</param>
 internal abstract class LabStore(LabNetwork network, int members) : IAsyncDisposable
 {
     protected static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
 
     public int Members => members;
 
-    /// <summary>Votes of each member.</summary>
+    /// <summary>Gets the number of votes of each member.</summary>
     public abstract IReadOnlyList<int> Votes { get; }
 
-    /// <summary>Whether it adds to numbers.</summary>
+    /// <summary>Gets a value indicating whether the store supports increments.</summary>
     public abstract bool Counts { get; }
 
     protected LabNetwork Network => network;
 
-    /// <summary>A store by its name: firecloud or etcd. Settings: a HOCON file with more for Firecloud's nodes.</summary>
+    /// <summary>
+    /// Creates the store with the given name, "firecloud" or "etcd". The optional settings are the path of a HOCON file for the
+    /// Firecloud nodes.
+    /// </summary>
     public static LabStore Of(string name, LabNetwork network, int members, string? settings) =>
         name == "etcd" ? new EtcdStore(network, members) : new FirecloudStore(network, members, settings);
 
-    /// <summary>Where a member keeps its records: a folder below one that may be a disk of its own.</summary>
+    /// <summary>Returns the data directory of a member. Its parent directory may be a separate mount.</summary>
     public virtual string FolderOf(int member) => Path.Combine(network.Slot.Folder, $"node-{member}", "data");
 
-    /// <summary>The folder above it.</summary>
+    /// <summary>Returns the parent of a member's data directory, which serves as the member's disk.</summary>
     public string DiskOf(int member) => Path.GetDirectoryName(FolderOf(member))!;
 
     /// <summary>Starts a member's process in its network namespace, with additional environment variables.</summary>
     public abstract ServerProcess Start(int member, IReadOnlyDictionary<string, string> environment);
 
-    /// <summary>What an operator does before a member whose folder was wiped is started.</summary>
+    /// <summary>Runs the admin commands that are required before a member with a wiped data directory is started.</summary>
     public virtual Task ReplaceAsync(int member) => Task.CompletedTask;
 
-    /// <summary>What an operator does when another machine takes a member's place; it is started next.</summary>
+    /// <summary>Runs the admin commands that assign a member's slot to a new node. The caller then starts that node.</summary>
     public virtual Task RenewAsync(int member) => ReplaceAsync(member);
 
-    /// <summary>What an operator does to make a member the master.</summary>
+    /// <summary>Runs the admin command that makes a member the master.</summary>
     public virtual Task PromoteAsync(int member) => Task.CompletedTask;
 
     /// <summary>Starts another node on a member's host and adds that node to the cluster.</summary>
     public virtual Task AddBesideAsync(int member) => throw NoMember;
 
-    /// <summary>An operator removes that machine from the cluster, or the member itself; its process ends.</summary>
+    /// <summary>
+    /// Removes the given member, or the extra member on its host, from the cluster. The process of the removed node exits.
+    /// </summary>
     public virtual Task RemoveAsync(int member, bool beside) => throw NoMember;
 
-    private static InvalidOperationException NoMember => new("This store's members are not changed by the lab.");
+    private static InvalidOperationException NoMember => new("The fault-injection tests do not support membership changes for this store.");
 
-    /// <summary>Waits until every member serves; throws a TimeoutException that says what is missing.</summary>
+    /// <summary>Waits until every member is serving, and throws a TimeoutException with the cause otherwise.</summary>
     public abstract Task ReadyAsync();
 
-    /// <summary>The member that is the master, or leads.</summary>
+    /// <summary>Returns the index of the master or, for etcd, the leader.</summary>
     public abstract Task<int> MasterAsync();
 
-    /// <summary>A client of one member, which never asks another.</summary>
+    /// <summary>Creates a client that sends requests only to the given member.</summary>
     public abstract ILabClient ClientOf(int member);
 
-    /// <summary>A client that knows all members.</summary>
+    /// <summary>Creates a client that can send requests to any member.</summary>
     public abstract Task<ILabClient> ClientOfAllAsync();
 
     public virtual ValueTask DisposeAsync() => ValueTask.CompletedTask;

@@ -1,39 +1,44 @@
-// Calls.cs - what clients do in a scope, each once, and how it is written on the command line.
 using System.Globalization;
 
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>What a call does; the letters of the command line.</summary>
+/// <summary>
+/// The kind of operation that a client call performs. Each value is the letter that selects the kind on the command line.
+/// </summary>
 internal enum CallKind
 {
-    /// <summary>Writes its own number.</summary>
+    /// <summary>Writes the call's one-based number as the value.</summary>
     Put = 'p',
 
-    /// <summary>Writes a tombstone.</summary>
+    /// <summary>Deletes the key by writing a tombstone.</summary>
     Delete = 'd',
 
-    /// <summary>A put that returns the old value.</summary>
+    /// <summary>Writes the call's one-based number and returns the previous value.</summary>
     Exchange = 'x',
 
-    /// <summary>A delete that returns the old value.</summary>
+    /// <summary>Deletes the key and returns the previous value.</summary>
     Take = 'e',
 
-    /// <summary>Writes if it finds the value expected, 0 for none; says yes or no.</summary>
+    /// <summary>
+    /// Writes only if the current value equals the expected value (0 means absent), and returns whether the write was applied.
+    /// </summary>
     CompareAndSet = 'c',
 
-    /// <summary>A get at an owner.</summary>
+    /// <summary>Reads the key through the shard owner.</summary>
     Get = 'g',
 
-    /// <summary>A get by a Read from all.</summary>
+    /// <summary>Reads the key directly from a quorum of replicas, without the shard owner.</summary>
     Read = 'r',
 }
 
-/// <summary>A client's call.</summary>
-/// <param name="Kind">What it does.</param>
-/// <param name="Expected">The value that a compare-and-set expects.</param>
-/// <param name="At">Its coordinator; -1: any.</param>
-/// <param name="After">The call that must be over before it begins, from 0; -1: none.</param>
-/// <param name="IsTriedOnce">It has one attempt, whatever the scope allows: fewer states.</param>
+/// <summary>A client operation that the model checker executes once in every schedule.</summary>
+/// <param name="Kind">The kind of operation.</param>
+/// <param name="Expected">The value that a compare-and-set expects, or 0 if the key must be absent.</param>
+/// <param name="At">The index of the coordinator that receives the first attempt, or -1 for any coordinator.</param>
+/// <param name="After">The zero-based index of the call that must complete before this call starts, or -1 for none.</param>
+/// <param name="IsTriedOnce">
+/// True if the call is never retried, even if the scope allows retries. This reduces the number of states.
+/// </param>
 internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool IsTriedOnce)
 {
     public bool IsGet => Kind is CallKind.Get or CallKind.Read;
@@ -41,10 +46,10 @@ internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool
     public bool IsBlind => Kind is CallKind.Put or CallKind.Delete;
 
     /// <summary>
-    /// Reads <c>KIND[EXPECTED][@COORDINATOR][:AFTER][!]</c>, such as <c>p</c>, <c>c2@0</c> or <c>g@1:2</c> (after the second
-    /// call).
+    /// Parses a call in the format <c>KIND[EXPECTED][@COORDINATOR][:AFTER][!]</c>, such as <c>p</c>, <c>c2@0</c> or <c>g@1:2</c>
+    /// (a get at coordinator 1 that starts after the second call).
     /// </summary>
-    /// <exception cref="ArgumentException">It is none.</exception>
+    /// <exception cref="ArgumentException">The text is not a valid call.</exception>
     public static Call Parse(string text)
     {
         if (text.Length == 0 || !Enum.IsDefined((CallKind)text[0]))
@@ -74,11 +79,12 @@ internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool
         }
 
         ArgumentException Wrong() =>
-            new($"'{text}' is no call: p, d, x, e, c and the value expected, g or r, then @coordinator, :call before it, !.");
+            new($"'{text}' is not a valid call. Use p, d, x, e, g, r or c<expected value>, optionally followed by @<coordinator>, :<preceding call> and !.");
     }
 
     /// <summary>
-    /// What it does to a value: whether it writes, what, and its answer (the old value, or 1 and 0 for yes and no).
+    /// Applies the call to a register value. Returns whether the call writes, the new value, and the result for the client (the
+    /// previous value, or 1 or 0 for a compare-and-set that succeeds or fails).
     /// </summary>
     public (bool Writes, int Value, int Result) Apply(int call, int value) =>
         Kind switch
@@ -96,10 +102,10 @@ internal sealed record Call(CallKind Kind, int Expected, int At, int After, bool
         {
             CallKind.Put => $"put {number}",
             CallKind.Delete => "delete",
-            CallKind.Exchange => $"put {number} returning the old value",
-            CallKind.Take => "delete returning the old value",
-            CallKind.CompareAndSet => string.Create(CultureInfo.InvariantCulture, $"put {number} where {Expected} is"),
+            CallKind.Exchange => $"get-and-put {number}",
+            CallKind.Take => "get-and-delete",
+            CallKind.CompareAndSet => string.Create(CultureInfo.InvariantCulture, $"compare-and-set from {Expected} to {number}"),
             CallKind.Get => "get",
-            _ => "get by a Read from all",
+            _ => "quorum read",
         };
 }

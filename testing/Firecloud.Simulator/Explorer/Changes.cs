@@ -1,5 +1,7 @@
-// Changes.cs - members and votes change, an epoch at a time (section 9). That the record of an epoch is decided once is taken as
-// given: it is a key like any other. A get stands for the sweep: there is one key.
+// Models reconfiguration, in which members and votes change one epoch at a time.
+//
+// The model assumes that each epoch's configuration is chosen exactly once, because the configuration is stored under an ordinary
+// key. The model has only one key, so a completed get represents the re-replication of all keys.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Changes(Step step, IReadOnlyList<Quorums> quorums)
@@ -9,7 +11,7 @@ internal sealed class Changes(Step step, IReadOnlyList<Quorums> quorums)
     private readonly State _before = step.Before;
     private readonly State _after = step.After;
 
-    /// <summary>The next configuration is decided, by the votes of the newest.</summary>
+    /// <summary>Generates the step in which a quorum of the current configuration chooses the next configuration.</summary>
     public void Decide()
     {
         var epoch = (int)_before.Global(GlobalAt.Epoch);
@@ -25,12 +27,14 @@ internal sealed class Changes(Step step, IReadOnlyList<Quorums> quorums)
             if (!_scope.Follows(epoch + 1, unsettled))
                 return;
         }
-        step.Begin($"epoch {epoch + 2} is decided: {_scope.Configurations[epoch + 1]}");
+        step.Begin($"epoch {epoch + 2} is chosen: {_scope.Configurations[epoch + 1]}");
         _after.Global(GlobalAt.Epoch)++;
         step.End();
     }
 
-    /// <summary>A replica hears of a later epoch, perhaps not of the newest.</summary>
+    /// <summary>
+    /// Generates the steps in which a replica installs the configuration of any later epoch, which need not be the latest.
+    /// </summary>
     public void Adopt(int replica)
     {
         var own = (int)_before.Replica(replica, ReplicaAt.Epoch);
@@ -38,7 +42,7 @@ internal sealed class Changes(Step step, IReadOnlyList<Quorums> quorums)
         {
             if (!_scope.IsMember(replica, epoch))
                 continue;
-            step.Begin($"replica {step.Names[replica]} adopts epoch {epoch + 1}");
+            step.Begin($"replica {step.Names[replica]} installs epoch {epoch + 1}");
             _after.Replica(replica, ReplicaAt.Epoch) = epoch;
             if (_scope.LosesMemory)
             {
@@ -50,7 +54,10 @@ internal sealed class Changes(Step step, IReadOnlyList<Quorums> quorums)
         }
     }
 
-    /// <summary>A get was answered by the votes of an epoch: what was chosen by earlier ones is chosen by these.</summary>
+    /// <summary>
+    /// Records that a get completed in the given epoch, which means that the value chosen in earlier epochs is now stored by a
+    /// quorum of this epoch.
+    /// </summary>
     public void Settle(int epoch)
     {
         if (!step.LosesReplies && _after.Global(GlobalAt.Epoch) == epoch)

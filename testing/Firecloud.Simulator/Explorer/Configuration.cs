@@ -1,16 +1,15 @@
-// Configuration.cs - who is a member in an epoch, in which place, and with how many votes (section 9).
 using System.Globalization;
 
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>Each place's replica, and its votes.</summary>
+/// <summary>The membership of one epoch in the model: the replica in each member slot and the votes of each slot.</summary>
 internal sealed record Configuration(IReadOnlyList<int> Members, IReadOnlyList<int> Votes)
 {
     /// <summary>
-    /// What a step makes of it: <c>+1</c> is a vote more in place 1, <c>-0</c> one less in place 0, <c>2=3</c> gives place 2 to
-    /// replica 3.
+    /// Returns the configuration after one membership change. <c>+1</c> adds a vote to slot 1, <c>-0</c> removes a vote from slot
+    /// 0, and <c>2=3</c> assigns slot 2 to replica 3.
     /// </summary>
-    /// <exception cref="ArgumentException">It is no such step.</exception>
+    /// <exception cref="ArgumentException">The text is not a valid membership change.</exception>
     public Configuration After(string step)
     {
         var (place, member) = step switch
@@ -20,27 +19,29 @@ internal sealed record Configuration(IReadOnlyList<int> Members, IReadOnlyList<i
             _ => (-1, 0),
         };
         if (place < 0 || place >= Votes.Count || member is < 0 or > 9)
-            throw new ArgumentException($"'{step}' is no change of {Votes.Count} places: +1, -0, or 2=3.");
+            throw new ArgumentException($"'{step}' is not a valid membership change for {Votes.Count} slots. Use +<slot>, -<slot> or <slot>=<replica>.");
         if (step[0] is not ('+' or '-'))
             return this with { Members = [.. Members.Select((m, p) => p == place ? member : m)] };
         var votes = Votes[place] + (step[0] == '+' ? 1 : -1);
         if (votes < 0)
-            throw new ArgumentException($"'{step}' takes a vote from place {place}, which has none.");
+            throw new ArgumentException($"'{step}' removes a vote from slot {place}, but that slot has no votes.");
         return this with { Votes = [.. Votes.Select((v, p) => p == place ? votes : v)] };
     }
 
-    /// <summary>Each quorum of this one shares a place with each of the other.</summary>
+    /// <summary>
+    /// Returns true if every quorum of this configuration shares a member slot with every quorum of the other configuration.
+    /// </summary>
     public bool Meets(Configuration other)
     {
         var all = (1 << Votes.Count) - 1;
         return Enumerable.Range(0, all + 1).All(places => !(IsQuorum(places) && other.IsQuorum(all & ~places)));
     }
 
-    /// <summary>0 for who is no member.</summary>
+    /// <summary>Returns the number of votes of a replica, or 0 if the replica is not a member.</summary>
     public int VotesOf(int replica) => Members.Select((m, place) => m == replica ? Votes[place] : 0).Sum();
 
     public override string ToString() =>
-        string.Join(", ", Members.Select((m, place) => string.Create(CultureInfo.InvariantCulture, $"{m} has {Votes[place]}")));
+        string.Join(", ", Members.Select((m, place) => string.Create(CultureInfo.InvariantCulture, $"replica {m} has {Votes[place]} votes")));
 
     private bool IsQuorum(int places) => 2 * Votes.Where((_, place) => (places >> place & 1) != 0).Sum() > Votes.Sum();
 }

@@ -1,37 +1,41 @@
-// Exploration.cs - breadth first over every schedule of a scope, level by level, as TLC does it: what random schedules hit once
-// in a million runs can't hide here, but within the scope only.
+// Searches every schedule of a bounded model breadth-first, as the TLC model checker does. An exhaustive search finds violations
+// that random schedules hit only once in a million runs, but only within the bounds of the model.
 using System.Collections.Concurrent;
 using System.Diagnostics;
 
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>How an exploration ended.</summary>
+/// <summary>The reason that a model-checking run ended.</summary>
 internal enum Ending
 {
-    /// <summary>Every state of the scope was looked at; nothing is wrong in any.</summary>
+    /// <summary>All states in the scope were checked, and no violation was found.</summary>
     Exhausted,
 
-    /// <summary>So was every state but those with more Accepts under way than there is room for.</summary>
+    /// <summary>
+    /// No violation was found, but states with more in-flight Accept requests than a state can store were skipped.
+    /// </summary>
     CutOff,
 
-    /// <summary>It met its limit of states or memory first.</summary>
+    /// <summary>The search reached its state limit or memory limit before all states were checked.</summary>
     Stopped,
 
     Violation,
 }
 
-/// <summary>What an exploration may use.</summary>
+/// <summary>The resource limits of a model-checking run.</summary>
 internal sealed record ExplorationLimits
 {
     public long States { get; init; } = SeenStates.Most / 2;
 
-    /// <summary>Of the states met and those that wait.</summary>
+    /// <summary>Gets the maximum memory, in bytes, for the set of visited states and the queue of unexpanded states.</summary>
     public long Bytes { get; init; } = 2L << 30;
 
     public int Threads { get; init; } = Environment.ProcessorCount;
 }
 
-/// <summary>What was found; <see cref="Exploration.Trace"/> tells a shortest way to the violation.</summary>
+/// <summary>
+/// The result of a model-checking run. <see cref="Exploration.Trace"/> returns a shortest counterexample for a violation.
+/// </summary>
 internal sealed record ExplorationResult(
     Ending Ending,
     string? Violation,
@@ -42,7 +46,7 @@ internal sealed record ExplorationResult(
     long MostBytes
 );
 
-/// <summary>One exploration of one scope under one set of rules.</summary>
+/// <summary>An exhaustive breadth-first search of one bounded model under one set of protocol rules.</summary>
 internal sealed class Exploration(Scope scope, ModelRules rules, ExplorationLimits limits)
 {
     private const int PageBytes = 1 << 16;
@@ -58,7 +62,9 @@ internal sealed class Exploration(Scope scope, ModelRules rules, ExplorationLimi
         _mostBytes;
     private volatile bool _hadNoRoom;
 
-    /// <summary>Called now and then with the states so far and the level: for people.</summary>
+    /// <summary>
+    /// Gets the callback that periodically reports the number of visited states, the search depth and the elapsed time.
+    /// </summary>
     public Action<long, int, TimeSpan>? Progress { get; init; }
 
     public ExplorationResult Run()
@@ -98,7 +104,9 @@ internal sealed class Exploration(Scope scope, ModelRules rules, ExplorationLimi
         return new ExplorationResult(ending, _violation, _seen.Count, _steps, depth, _watch.Elapsed, _mostBytes);
     }
 
-    /// <summary>A shortest way to the violation, a line for each step, with the replicas after it.</summary>
+    /// <summary>
+    /// Returns a shortest counterexample as text. Each step is followed by the resulting state of the replicas.
+    /// </summary>
     public IEnumerable<string> Trace()
     {
         if (_violation is null)
@@ -196,13 +204,13 @@ internal sealed class Exploration(Scope scope, ModelRules rules, ExplorationLimi
         var (record, promised) = (state.Replica(replica, ReplicaAt.Record), (int)state.Replica(replica, ReplicaAt.Promised));
         var text = $"{name}: {scope.Record(record)}, promised {scope.Ballot(promised)}";
         if (state.Replica(replica, ReplicaAt.Dropped) is > 0 and var dropped)
-            text += $", dropped {scope.Version(dropped)}";
+            text += $", purge watermark {scope.Version(dropped)}";
         if (scope.Configurations.Count > 1)
             text += $", epoch {state.Replica(replica, ReplicaAt.Epoch) + 1}";
         if (!scope.LosesMemory)
             return text;
         var lives = state.Replica(replica, ReplicaAt.Lives);
         var known = string.Concat(Enumerable.Range(0, scope.Members).Select(k => Quorums.Life(lives, k)));
-        return $"{text}, lives {known}{(state.Replica(replica, ReplicaAt.Phase) != 0 ? " recovering" : "")}";
+        return $"{text}, crash vector {known}{(state.Replica(replica, ReplicaAt.Phase) != 0 ? " recovering" : "")}";
     }
 }

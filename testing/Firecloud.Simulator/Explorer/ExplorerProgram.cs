@@ -1,4 +1,5 @@
-// ExplorerProgram.cs - scripts/sim.sh --explore: scopes by name or by their flags, exhausted one after the other.
+// The entry point of "scripts/sim.sh --explore". Runs the model checker on predefined scopes (bounded models) or on a scope that
+// command-line options define.
 using System.Globalization;
 
 namespace Firecloud.Simulator.Explorer;
@@ -6,15 +7,15 @@ namespace Firecloud.Simulator.Explorer;
 internal static class ExplorerProgram
 {
     private const string Help = """
-        usage: scripts/sim.sh --explore                   the scopes that every build explores, with the rules as they are
-               scripts/sim.sh --explore NAME …            some scopes of Explorer/Scopes.cs; 'large' for all those that take minutes
-               scripts/sim.sh --explore --calls … …       a scope of its own:
+        usage: scripts/sim.sh --explore                   check the small scopes that every build checks
+               scripts/sim.sh --explore NAME …            check scopes defined in ModelChecker/Scopes.cs; 'large' selects all slow scopes
+               scripts/sim.sh --explore --calls … …       check a custom scope, defined by these options:
         """;
 
     private const string HelpOfLimits = """
-        Each of them takes --trap NAME (the protocol with one rule left out), --threads N, --memory GIB (normally 4), --states MILLIONS.
-        Ends with 0 where all was exhausted, with 1 on a violation, whose shortest way is printed, with 2 on a wrong argument, with 3 where
-        something was cut off.
+        All forms accept --trap NAME (run a mutant, which disables one protocol rule), --threads N, --memory GIB (default 4) and --states MILLIONS.
+        Exit codes: 0 if all states were checked, 1 if a violation was found (a shortest counterexample is printed), 2 for an invalid argument,
+        3 if the search was incomplete.
         """;
 
     public static int Run(string[] args)
@@ -34,7 +35,7 @@ internal static class ExplorerProgram
             for (var k = names.Count; k < args.Length; k += 2)
             {
                 var hasValue = k + 1 < args.Length && !args[k + 1].StartsWith("--", StringComparison.Ordinal);
-                var value = hasValue ? args[k + 1] : throw new ArgumentException($"{args[k]} needs a value.");
+                var value = hasValue ? args[k + 1] : throw new ArgumentException($"Option {args[k]} requires a value.");
                 if (args[k] == "--trap")
                     rules = ModelRules.Without(value);
                 else if (args[k] == "--threads")
@@ -47,7 +48,7 @@ internal static class ExplorerProgram
                     flags.AddRange([args[k], value]);
             }
             if (names.Count > 0 && flags.Count > 0)
-                throw new ArgumentException($"{flags[0]} makes a scope of its own; give no names of others.");
+                throw new ArgumentException($"Option {flags[0]} defines a custom scope and cannot be combined with scope names.");
             var scopes = flags.Count > 0 ? [new NamedScope("own", string.Join(' ', flags))] : NamedScope.Choose(names);
             return scopes.Select(s => Explore(s, rules, limits)).Max();
         }
@@ -73,7 +74,7 @@ internal static class ExplorerProgram
                 Console.Error.WriteLine(
                     string.Create(
                         CultureInfo.InvariantCulture,
-                        $"  {time.TotalSeconds:f0} s: {states / 1e6:f1} million states, {depth} steps deep"
+                        $"  {time.TotalSeconds:f0} s: {states / 1e6:f1} million states, depth {depth}"
                     )
                 );
             },
@@ -99,14 +100,14 @@ internal static class ExplorerProgram
     private static string Describe(Ending ending) =>
         ending switch
         {
-            Ending.Exhausted => "exhausted, no violation",
-            Ending.CutOff => "no violation, but not all: Accepts under way were too many in places",
-            Ending.Stopped => "stopped at its limit, no violation so far",
+            Ending.Exhausted => "all states checked, no violation",
+            Ending.CutOff => "no violation, but states with too many in-flight Accept requests were skipped",
+            Ending.Stopped => "stopped at the state or memory limit, no violation so far",
             _ => "VIOLATION",
         };
 
     private static long Number(string name, string text) =>
         long.TryParse(text, NumberStyles.None, CultureInfo.InvariantCulture, out var number) && number is > 0 and < 4096
             ? number
-            : throw new ArgumentException($"{name} is a whole number from 1 to 4095, not '{text}'.");
+            : throw new ArgumentException($"Option {name} must be an integer from 1 to 4095, but was '{text}'.");
 }

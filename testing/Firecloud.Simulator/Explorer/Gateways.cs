@@ -1,4 +1,4 @@
-// Gateways.cs - clients' calls and their attempts (section 6), and gets by a Read from all (section 5).
+// Models the gateways, which start client calls, send and retry their attempts, and perform quorum reads.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Requests requests, History history, Changes changes)
@@ -8,7 +8,7 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
     private readonly State _before = step.Before;
     private readonly State _after = step.After;
 
-    /// <summary>The call is not begun, or some attempt of it may still be answered.</summary>
+    /// <summary>Returns true if the call has not started yet or one of its attempts can still return a result.</summary>
     public bool MayAnswer(State state, int call)
     {
         var at = state.Call(call, CallAt.State);
@@ -24,7 +24,7 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
         return false;
     }
 
-    /// <summary>All steps of one call's client and gateway.</summary>
+    /// <summary>Generates all steps that the client and the gateway of one call can take.</summary>
     public void Expand(int call)
     {
         var (client, first) = (_scope.Calls[call], call * _scope.Attempts);
@@ -56,7 +56,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
         }
     }
 
-    // Equal calls begin in their order: the names of their values do not matter.
+    // Identical calls start in index order. This symmetry reduction is safe because the calls differ only in the values they
+    // write.
     private bool MayBegin(int call)
     {
         var (calls, client) = (_scope.Calls, _scope.Calls[call]);
@@ -88,7 +89,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
             Retry(call, coordinator, attempt);
             return;
         }
-        // With one attempt sending and running are one step. What is on its way is as good as not begun.
+        // If a call has only one attempt, sending and executing it form one step, because a request in transit is equivalent to a
+        // call that has not started.
         var runsAtOnce = _scope.Attempts == 1 || _scope.Calls[call].IsTriedOnce;
         for (var ballot = 1; ballot < _scope.Ballots.Count; ballot++)
         {
@@ -105,8 +107,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
     {
         var holds = ballot == _before.Owner(coordinator, OwnerAt.Ballot);
         step.Begin(
-            $"call {call + 1} ({_scope.Calls[call].Describe(call + 1)}) goes to coordinator {coordinator}, "
-                + $"which {(holds ? "holds" : "takes")} {_scope.Ballot(ballot)}"
+            $"call {call + 1} ({_scope.Calls[call].Describe(call + 1)}) is sent to coordinator {coordinator}, "
+                + $"which {(holds ? "owns" : "acquires")} ballot {_scope.Ballot(ballot)}"
         );
         Begin(call);
         if (!holds)
@@ -115,8 +117,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
         step.End();
     }
 
-    // Attempt 1 names the ballot that the coordinator holds by now; if it holds none it takes one first, at the first try (rule
-    // 1). The gateway may know of any owner's newest chosen version, or of none.
+    // The first attempt names the coordinator's current ballot, which the coordinator acquires first if necessary. The request's
+    // floor (the highest version that the gateway knows to be chosen) can be any owner's latest chosen version, or none.
     private void SendNaming(int call, int coordinator, int ballot)
     {
         for (var c = -1; c < _scope.Coordinators; c++)
@@ -128,8 +130,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
             if (again)
                 continue;
             step.Begin(
-                $"call {call + 1} ({_scope.Calls[call].Describe(call + 1)}), attempt 1, goes to coordinator {coordinator}, "
-                    + $"naming {_scope.Ballot(ballot)}, floor {_scope.Version(floor)}"
+                $"call {call + 1} ({_scope.Calls[call].Describe(call + 1)}), attempt 1, is sent to coordinator {coordinator} "
+                    + $"with ballot {_scope.Ballot(ballot)}, floor {_scope.Version(floor)}"
             );
             Begin(call);
             if (ballot != _before.Owner(coordinator, OwnerAt.Ballot))
@@ -141,7 +143,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
         }
     }
 
-    // An owner that left attempt 1 undecided may have said which version it gave it: the floor rises to just below (rule 2).
+    // An owner that left the first attempt undecided may have reported the version that it assigned. In that case the gateway
+    // raises the request's floor to just below that version, so both cases are generated.
     private void Retry(int call, int coordinator, int attempt)
     {
         var (first, floor) = (call * _scope.Attempts, _before.Call(call, CallAt.Floor));
@@ -150,7 +153,7 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
         for (var heard = 0; heard <= (given > floor ? 1 : 0); heard++)
         {
             step.Begin(
-                $"call {call + 1}, attempt {attempt}, goes to coordinator {coordinator}, floor {_scope.Version(heard > 0 ? given : floor)}"
+                $"call {call + 1}, attempt {attempt}, is sent to coordinator {coordinator} with floor {_scope.Version(heard > 0 ? given : floor)}"
             );
             if (heard > 0)
                 _after.Call(call, CallAt.Floor) = given;
@@ -166,7 +169,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
         _after.Job(job, JobAt.Where) = coordinator;
     }
 
-    // The ballot held, if it will do, and any higher one: refusals, announcements and requests may have told of others.
+    // A coordinator may use its current ballot if that ballot is high enough. It may also acquire any higher ballot, because
+    // rejections, announcements or requests may have informed it of other ballots.
     private bool MayRunUnder(int coordinator, int ballot, long least)
     {
         if (
@@ -188,16 +192,17 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
         var (floor, named) = (_before.Call(call, CallAt.Floor), _before.Call(call, CallAt.Named));
         var held = _before.Owner(coordinator, OwnerAt.Ballot);
         var seen = _before.Call(call, CallAt.Seen) >> 4 * coordinator & 15;
-        // It came too late and is not run: as if it were still on its way.
+        // The coordinator discards an attempt that arrives after a later attempt. No step is generated, because a discarded
+        // request is equivalent to a request that is still in transit.
         if (seen > attempt && _rules.InOrder && !_scope.Overtakes)
             return;
         if (attempt == 1)
         {
             var runs = held != 0 && (held == named || !_rules.IsFresh) && held >= floor >> 3;
             var isOvertaken = _scope.Overtakes && seen > 1 && _rules.IsOvertaken;
-            var how = isOvertaken ? "run as a later one" : "run";
+            var how = isOvertaken ? "executed as a retry" : "executed";
             step.Begin(
-                $"attempt 1 of call {call + 1} arrives at coordinator {coordinator} and is {(runs ? how : "not run: another ballot")}"
+                $"attempt 1 of call {call + 1} arrives at coordinator {coordinator} and is {(runs ? how : "rejected (ballot mismatch)")}"
             );
             if (seen == 0)
                 _after.Call(call, CallAt.Seen) |= 1L << 4 * coordinator;
@@ -208,7 +213,8 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
             step.End();
             return;
         }
-        // Who holds the named ballot notes that it has seen a later attempt; anybody else takes a higher one.
+        // If attempts can be reordered, a coordinator that does not own the first attempt's ballot must acquire a higher ballot.
+        // The owner of that ballot only records that it has seen a retry.
         var least = !_rules.LeastBallot
             ? floor >> 3
             : Math.Max(floor >> 3, _scope.Overtakes && held != named ? named + 1 : named);
@@ -217,7 +223,7 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
             if (!MayRunUnder(coordinator, ballot, least))
                 continue;
             step.Begin(
-                $"attempt {attempt} of call {call + 1} arrives at coordinator {coordinator} and is run under {_scope.Ballot(ballot)}"
+                $"attempt {attempt} of call {call + 1} arrives at coordinator {coordinator} and is executed under ballot {_scope.Ballot(ballot)}"
             );
             ref var seenAfter = ref _after.Call(call, CallAt.Seen);
             seenAfter = seenAfter & ~(15L << 4 * coordinator) | Math.Max(attempt, seen) << 4 * coordinator;
@@ -232,14 +238,14 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
     {
         for (var epoch = 0; epoch <= _before.Global(GlobalAt.Epoch); epoch++)
         {
-            step.Begin($"call {call + 1} (get by a Read) begins in epoch {epoch + 1}");
+            step.Begin($"call {call + 1} (quorum read) starts in epoch {epoch + 1}");
             Begin(call);
             (_after.Job(job, JobAt.State), _after.Job(job, JobAt.Result)) = (JobState.Reads, epoch);
             step.End();
         }
     }
 
-    // The answers that hold the newest version must be a quorum themselves.
+    // A quorum read returns a value only if the replicas that accepted the highest version form a quorum themselves.
     private void EndRead(int job, int call)
     {
         var answered = 0;
@@ -268,19 +274,19 @@ internal sealed class Gateways(Step step, IReadOnlyList<Quorums> quorums, Reques
             if (newest.Version == told || (_rules.ReadDecides && !votes[holders & counted]))
                 continue;
             told = newest.Version;
-            step.Begin($"the Read of call {call + 1} ends: {newest.Value}@{_scope.Version(newest.Version)}");
+            step.Begin($"the quorum read of call {call + 1} returns {newest.Value}@{_scope.Version(newest.Version)}");
             history.Answer(job, newest.Value, newest.Version, kept: false);
             changes.Settle(epoch);
             step.End();
         }
-        // Not decided, or no patience: the owner is asked.
-        step.Begin($"the Read of call {call + 1} is handed to an owner");
+        // The gateway can always fall back to the shard owner, which models both an inconclusive read and a timeout.
+        step.Begin($"the quorum read of call {call + 1} falls back to the shard owner");
         requests.NotRun(job);
         step.End();
     }
 }
 
-/// <summary>A replica's answer to a call's Read, in 13 bits.</summary>
+/// <summary>A replica's response to a quorum read, packed into 13 bits.</summary>
 internal readonly record struct ReadAnswer(int Bits)
 {
     public const long Mask = 0x1fff;

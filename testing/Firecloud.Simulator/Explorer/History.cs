@@ -1,10 +1,10 @@
-// History.cs - what callers were told. A state carries the set of all linearizations of the answers so far: it is a violation
-// when that set is empty, so the way to a violation is a shortest one.
+// Checks linearizability incrementally. Each model state contains the set of all linearizations of the results returned so far. A
+// violation is reported as soon as that set becomes empty, so breadth-first search finds a shortest counterexample.
 namespace Firecloud.Simulator.Explorer;
 
 /// <summary>
-/// A linearization is what it leaves: the value in 3 bits, and 4 per call, which are 0, or 1 + the result where the call has
-/// happened and was not answered yet.
+/// Tracks the linearizations of a state. Each linearization is stored as its effect: 3 bits for the register value and 4 bits per
+/// call. A call's bits hold 1 plus its result if the call has taken effect but has not returned, and 0 otherwise.
 /// </summary>
 internal sealed class History(Step step)
 {
@@ -12,7 +12,10 @@ internal sealed class History(Step step)
     private readonly State _after = step.After;
     private readonly List<long> _found = [];
 
-    /// <summary>An attempt is answered; what its call makes of that. <c>kept</c>: a record keeps the answer.</summary>
+    /// <summary>
+    /// Completes an attempt and returns its result to the client if the gateway accepts the result. <c>isRecorded</c> is true if
+    /// the result is stored in the key's deduplication list.
+    /// </summary>
     public void Answer(int job, int result, int version, bool kept)
     {
         var (call, attempt) = (job / _scope.Attempts, job % _scope.Attempts + 1);
@@ -20,19 +23,22 @@ internal sealed class History(Step step)
         _after.Job(job, JobAt.State) = JobState.Over;
         if (step.LosesReplies || _after.Call(call, CallAt.State) != CallState.UnderWay)
             return;
-        // Section 6, rule 6: a "no" that no record keeps counts only while there was no second attempt.
+        // The gateway accepts a failed compare-and-set that no record stores only if it has not sent a retry, because the retry
+        // could still succeed.
         var isLooseNo = result == 0 && !kept && _scope.Calls[call].Kind == CallKind.CompareAndSet;
         if (isLooseNo && !TakesNo(attempt, (int)_after.Call(call, CallAt.Attempt)))
             return;
         if (step.Says)
-            step.Note += $"; call {call + 1} is answered {result}";
+            step.Note += $"; call {call + 1} returns {result}";
         if (_scope.ComparesTold)
             CompareTold(call, version);
         Linearize(call, result);
         _after.Call(call, CallAt.State) = CallState.Done;
     }
 
-    /// <summary>The results of calls that nobody will be told are of no interest: fewer states.</summary>
+    /// <summary>
+    /// Clears the results of calls that can no longer return to a client, which reduces the number of distinct states.
+    /// </summary>
     public void ForgetResults(Func<State, int, bool> mayAnswer)
     {
         var (changes, count) = (false, _after.Linearizations);
@@ -62,7 +68,8 @@ internal sealed class History(Step step)
 
     private static long Without(long linearization, int call) => linearization & ~(15L << 4 + 4 * call);
 
-    // Without nofence's rule the gateway believes the "no" of its newest attempt, as it would if that were written.
+    // In the mutant that does not record a retry's failed condition, the gateway trusts the failure of its latest attempt as if
+    // it had been recorded. Mutant: nofence.
     private bool TakesNo(int attempt, int attempts)
     {
         if (!step.Rules.TakesNo)
@@ -74,12 +81,13 @@ internal sealed class History(Step step)
     {
         var told = _after.Call(call, CallAt.Told);
         if (version < told)
-            step.Fails($"call {call + 1} is told {_scope.Version(version)}, and {_scope.Version(told)} was told before it began");
+            step.Fails($"call {call + 1} returns version {_scope.Version(version)}, but the higher version {_scope.Version(told)} was returned before the call started");
         ref var highest = ref _after.Global(GlobalAt.HighestTold);
         highest = Math.Max(highest, version);
     }
 
-    // Each linearization so far goes on with pending calls, in every order, and ends with this one and its answer.
+    // Extends each existing linearization with pending calls in every order, followed by this call. Only the extensions that
+    // produce the observed result are kept.
     private void Linearize(int call, int result)
     {
         _found.Clear();
@@ -92,7 +100,7 @@ internal sealed class History(Step step)
                 Add(Without(linearization, call));
         }
         if (_found.Count == 0)
-            step.Fails($"not linearizable: call {call + 1} can't be answered {result}");
+            step.Fails($"not linearizable: call {call + 1} cannot return {result}");
         Write();
     }
 
@@ -123,7 +131,7 @@ internal sealed class History(Step step)
     private void Write()
     {
         if (_found.Count > Layout.MaxLinearizations)
-            throw new InvalidOperationException("Too many linearizations: fewer calls, please.");
+            throw new InvalidOperationException("The state has more linearizations than it can store. Use fewer calls in the scope.");
         _found.Sort();
         for (var k = 0; k < _found.Count; k++)
             _after.Linearization(k) = _found[k];

@@ -1,33 +1,41 @@
-// Layout.cs - where things lie in a state of the model, an array of words: first the replicas, one block each so that blocks can
-// be sorted, then coordinators, calls, their attempts, a few counters, Accepts under way, and the linearizations of the answers
-// so far.
+// Defines the layout of a model state, which is an array of 64-bit words.
+//
+// The array starts with one block per replica, so that replicas can be sorted for symmetry reduction. These blocks are followed
+// by the coordinators, calls, attempts, global counters, in-flight Accept requests and linearizations.
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>A replica: what it keeps, and what it has answered (a bit per message or attempt) with which life vector.</summary>
+/// <summary>
+/// The word offsets within a replica's block. The block contains the replica's stored state, the responses it has sent, and the
+/// crash vector that it sent with each response.
+/// </summary>
 internal static class ReplicaAt
 {
     public const int Record = 0;
     public const int Promised = 1;
     public const int Dropped = 2;
 
-    /// <summary>Accepts answered, a bit per message.</summary>
+    /// <summary>The Accept requests that the replica has acknowledged, one bit per in-flight message.</summary>
     public const int Oks = 3;
 
-    /// <summary>Confirms answered, a bit per attempt.</summary>
+    /// <summary>The Confirm requests that the replica has acknowledged, one bit per attempt.</summary>
     public const int Confirms = 4;
 
-    /// <summary>Reads answered, 13 bits per call: version, value, heard, answered.</summary>
+    /// <summary>
+    /// The replica's responses to quorum reads, 13 bits per call: the version, the value, the unaccepted flag and a presence
+    /// flag.
+    /// </summary>
     public const int Reads = 5;
 
-    /// <summary>The newest that it has adopted, from 0.</summary>
+    /// <summary>The zero-based index of the latest epoch that the replica has installed.</summary>
     public const int Epoch = 6;
 
     /// <summary>
-    /// 0 votes, 1 asks for the life that others know, 2 + 16 * life asks for their state. From here on with lost memories only.
+    /// The recovery phase: 0 while voting, 1 while requesting the last known incarnation number, and 2 + 16 * incarnation during
+    /// state transfer. This field and the following fields exist only in scopes where replicas can lose their state.
     /// </summary>
     public const int Phase = 7;
 
-    /// <summary>How often each member is known to have lost its memory, 2 bits each.</summary>
+    /// <summary>The replica's crash vector, which holds the highest known incarnation number of each member in 2 bits.</summary>
     public const int Lives = 8;
 
     public const int OkLives = 9;
@@ -35,91 +43,103 @@ internal static class ReplicaAt
     public const int ReadLives = 12;
     public const int LookupLives = 13;
 
-    /// <summary>What a recovery got, two words per member.</summary>
+    /// <summary>The data that a recovering replica has received, two words per source member.</summary>
     public const int Got = 14;
 }
 
-/// <summary>A coordinator.</summary>
+/// <summary>The word offsets within a coordinator's block of the model state.</summary>
 internal static class OwnerAt
 {
     public const int Ballot = 0;
     public const int Sequence = 1;
 
-    /// <summary>The highest ballot that it knows of.</summary>
+    /// <summary>The highest ballot that the coordinator has observed.</summary>
     public const int Highest = 2;
 
     public const int Boot = 3;
 
-    /// <summary>1 while the key is in its cache.</summary>
+    /// <summary>1 if the key is in the coordinator's cache, otherwise 0.</summary>
     public const int Knows = 4;
 
     public const int Latest = 5;
 
-    /// <summary>The newest version known to be chosen, under this ballot.</summary>
+    /// <summary>The highest version of the coordinator's current ballot that is known to be chosen.</summary>
     public const int Chosen = 6;
 
-    /// <summary>The attempt that a Lookup was begun for, from 1; 15: no attempt.</summary>
+    /// <summary>
+    /// The one-based index of the attempt that started the pending Prepare. 0 means that no Prepare is pending, and 15 means that
+    /// no attempt started it.
+    /// </summary>
     public const int LooksFor = 7;
 
-    /// <summary>Attempts that wait for the Lookup, 4 bits each.</summary>
+    /// <summary>The queue of attempts that wait for the pending Prepare, 4 bits per attempt.</summary>
     public const int Waiting = 8;
 
-    /// <summary>The newest version known to be chosen, under any ballot: a floor for gateways.</summary>
+    /// <summary>
+    /// The highest version of any ballot that the coordinator knows to be chosen. Gateways use this version as the floor of a
+    /// request.
+    /// </summary>
     public const int Newest = 9;
 
-    /// <summary>1 while the Lookup is to write the key's newest record again.</summary>
+    /// <summary>
+    /// 1 if the coordinator must rewrite the key's latest record when the pending Prepare completes, otherwise 0.
+    /// </summary>
     public const int Refreshes = 10;
 
     public const int Size = 11;
 }
 
-/// <summary>A client's call.</summary>
+/// <summary>The word offsets within a client call's block of the model state.</summary>
 internal static class CallAt
 {
-    /// <summary>A <see cref="CallState"/>.</summary>
+    /// <summary>The progress of the call, as a <see cref="CallState"/> constant.</summary>
     public const int State = 0;
 
-    /// <summary>The newest version that anybody had been told when it began.</summary>
+    /// <summary>The highest version that had been returned to any client when the call started.</summary>
     public const int Told = 1;
 
-    /// <summary>How many attempts were made.</summary>
+    /// <summary>The number of attempts that the gateway has sent for the call.</summary>
     public const int Attempt = 2;
 
-    /// <summary>The ballot that the first attempt named.</summary>
+    /// <summary>The ballot that the gateway specified in the call's first attempt.</summary>
     public const int Named = 3;
 
     public const int Floor = 4;
 
-    /// <summary>The newest attempt that each coordinator has seen, 4 bits each.</summary>
+    /// <summary>The highest attempt number of the call that each coordinator has received, 4 bits per coordinator.</summary>
     public const int Seen = 5;
 
     public const int Size = 6;
 }
 
-/// <summary>An attempt of a call.</summary>
+/// <summary>The word offsets within the block of one attempt of a client call.</summary>
 internal static class JobAt
 {
-    /// <summary>A <see cref="JobState"/>.</summary>
+    /// <summary>The progress of the attempt, as a <see cref="JobState"/> constant.</summary>
     public const int State = 0;
 
-    /// <summary>Its coordinator.</summary>
+    /// <summary>The index of the coordinator to which the attempt was sent.</summary>
     public const int Where = 1;
 
     public const int Version = 2;
 
-    /// <summary>Of a Read: the epoch that it asks.</summary>
+    /// <summary>The result of the attempt. For a quorum read, this word holds the epoch in which the read was sent.</summary>
     public const int Result = 3;
 
-    /// <summary>1: needs no Confirm any more; 2: a record keeps the answer.</summary>
+    /// <summary>
+    /// Flags of the attempt. Bit 0 is set if no further Confirm is required, and bit 1 is set if a record stores the result.
+    /// </summary>
     public const int Confirmed = 4;
 
-    /// <summary>1: the first attempt, under the ballot that it named.</summary>
+    /// <summary>
+    /// 1 if this is the call's first attempt and it runs under the ballot that the gateway specified, otherwise 0.
+    /// </summary>
     public const int Fresh = 5;
 
     public const int Size = 6;
 }
 
-/// <summary>Counters, and ghosts that only invariants look at.</summary>
+/// <summary>The word offsets of global counters and of ghost variables, which only the invariant checks read.</summary>
 internal static class GlobalAt
 {
     public const int Messages = 0;
@@ -131,27 +151,27 @@ internal static class GlobalAt
     public const int Forgot = 6;
     public const int Restarted = 7;
 
-    /// <summary>The newest that is decided, from 0.</summary>
+    /// <summary>The zero-based index of the latest epoch whose configuration is chosen.</summary>
     public const int Epoch = 8;
 
-    /// <summary>The first by whose votes alone something may be chosen.</summary>
+    /// <summary>The earliest epoch whose quorum may be the only quorum that stores a chosen value.</summary>
     public const int Settled = 9;
 
     public const int Size = 10;
 }
 
-/// <summary>How far a call is.</summary>
+/// <summary>The progress of a client call in the model.</summary>
 internal static class CallState
 {
     public const int NotBegun = 0;
     public const int UnderWay = 1;
     public const int Done = 2;
 
-    /// <summary>Its caller was told that nobody can know.</summary>
+    /// <summary>The client received the result "unknown", so the call may or may not take effect.</summary>
     public const int Unknown = 3;
 }
 
-/// <summary>How far an attempt is.</summary>
+/// <summary>The progress of one attempt of a client call in the model.</summary>
 internal static class JobState
 {
     public const int NotSent = 0;
@@ -161,24 +181,24 @@ internal static class JobState
     public const int Confirms = 4;
     public const int Reads = 5;
 
-    /// <summary>Answered, or never answered.</summary>
+    /// <summary>The attempt has either returned a result or will never return one.</summary>
     public const int Over = 6;
 }
 
-/// <summary>What is known of an Accept under way.</summary>
+/// <summary>The flags of an in-flight Accept request.</summary>
 internal static class Mark
 {
-    /// <summary>Some replica kept its record: others may hear of it.</summary>
+    /// <summary>At least one replica has stored the record, so anti-entropy can copy it to other replicas.</summary>
     public const long Stored = 1;
 
-    /// <summary>Its owner has sent the Drop of this tombstone.</summary>
+    /// <summary>The shard owner has sent the request to purge this tombstone.</summary>
     public const long DropSent = 2;
 
-    /// <summary>A tombstone of another key of the shard.</summary>
+    /// <summary>The record is a tombstone for a different key of the same shard.</summary>
     public const long OtherKey = 4;
 }
 
-/// <summary>Where the blocks begin, for one scope.</summary>
+/// <summary>The start offset of each section of a model state, computed for one scope.</summary>
 internal sealed class Layout
 {
     public const int MaxMessages = 16;
@@ -197,7 +217,7 @@ internal sealed class Layout
         Size = Linearizations + MaxLinearizations;
     }
 
-    /// <summary>Within a replica: its answers to each coordinator's Lookup.</summary>
+    /// <summary>Gets the offset, within a replica's block, of the replica's responses to each coordinator's Prepare.</summary>
     public int Lookups { get; }
 
     public int ReplicaSize { get; }

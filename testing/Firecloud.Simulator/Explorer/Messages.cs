@@ -1,5 +1,5 @@
-// Messages.cs - the Accepts under way, sorted by version. One that was sent may reach any replica at any later time, again and
-// again.
+// Maintains the in-flight Accept requests of a model state, sorted by version. A sent request can reach any replica at any later
+// time, any number of times.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
@@ -8,7 +8,7 @@ internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
     private readonly int _members = step.Scope.Members;
     private readonly bool _losesMemory = step.Scope.LosesMemory;
 
-    /// <summary>Which replicas have answered an Accept, in the state before the step.</summary>
+    /// <summary>Returns the bit mask of the replicas that had acknowledged an Accept request before the current step.</summary>
     public int Oks(int message)
     {
         var oks = 0;
@@ -23,7 +23,7 @@ internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
     public int Counted(int message, int oks) =>
         QuorumsOf(message).Counted(step.Before, oks, ReplicaAt.OkLives + message / 8, message % 8 * 8);
 
-    /// <summary>Those of its ballot's epoch.</summary>
+    /// <summary>Returns the quorums of the epoch to which the message's ballot belongs.</summary>
     public Quorums QuorumsOf(int message) => quorums[step.Scope.EpochOf(PackedRecord.Ballot(step.Before.Message(message)))];
 
     public void KeepLives(int replica, int message) => step.KeepLives(replica, ReplicaAt.OkLives + message / 8, message % 8 * 8);
@@ -72,11 +72,12 @@ internal sealed class Messages(Step step, IReadOnlyList<Quorums> quorums)
             return;
         var scope = step.Scope;
         step.Fails(
-            $"version {scope.Version(PackedRecord.Version(record))} is given to {scope.Record(other)} and {scope.Record(record)}"
+            $"version {scope.Version(PackedRecord.Version(record))} is assigned to both {scope.Record(other)} and {scope.Record(record)}"
         );
     }
 
-    // A bit per message, and 8 bits for the life vector of the answer.
+    // Keeps each replica's acknowledgements aligned with the message list after an insertion or removal. Each message uses one
+    // acknowledgement bit and 8 bits for the crash vector of the response.
     private void ShiftAnswers(int at, bool added)
     {
         var below = (1L << at) - 1;

@@ -1,8 +1,10 @@
-// Model.cs - the quorum protocol (docs/protocol.md, sections 3 to 9) for one key of one shard, as all steps from a state.
+// A model of the quorum protocol (docs/protocol.md) for one key of one shard. The model enumerates all successors of Step.Before
+// that stay within the scope, and invokes a callback with each successor in canonical form in Step.After.
 //
-// INPUTS   Step.Before. OUTPUTS  a call for each step that stays in the scope, with Step.After in its normal form.
-// WATCH    a rule of the protocol is changed here first, then in Firecloud.Protocol. Not modelled: expiry, disks, large
-//          values, several keys, scans, clocks and steering; late promises of abandoned Lookups and Confirms: they only forbid.
+// Change a protocol rule in this model first, and then in Firecloud.Protocol.
+//
+// The model omits expiration, disks, large values, multiple keys, scans, clocks and routing heuristics. It also omits late
+// promises for abandoned Prepare and Confirm requests, because such promises can only cause rejections.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Model
@@ -16,7 +18,10 @@ internal sealed class Model
     private readonly Changes _changes;
     private readonly NormalForm _form;
 
-    /// <summary><c>found</c> is called for every step; it may look at <see cref="Step"/> meanwhile, and no longer.</summary>
+    /// <summary>
+    /// Creates the model. The <c>onSuccessor</c> callback runs for every generated step, and <see cref="Step"/> is valid only
+    /// during that call.
+    /// </summary>
     public Model(Scope scope, ModelRules rules, Action<Model> found)
     {
         _found = found;
@@ -35,10 +40,13 @@ internal sealed class Model
 
     public Step Step { get; }
 
-    /// <summary>The names of the replicas by their place in <see cref="Step.After"/>, where <see cref="Step.Says"/>.</summary>
+    /// <summary>
+    /// Gets the original number of each replica, indexed by its position in <see cref="Step.After"/>. Valid only if
+    /// <see cref="Step.Says"/> is true.
+    /// </summary>
     public int[] Names => _form.Names;
 
-    /// <summary>Nothing has happened: one linearization, in which no value is there.</summary>
+    /// <summary>Returns the initial state, which has a single linearization in which the key is absent.</summary>
     public static State Initial(Scope scope)
     {
         var state = new State(new Layout(scope));
@@ -52,7 +60,7 @@ internal sealed class Model
     }
 
     /// <summary>
-    /// Makes every step from <see cref="Step.Before"/>. A state in which nobody is told anything any more has none.
+    /// Generates every step from <see cref="Step.Before"/>. A state in which no call can return a result has no successors.
     /// </summary>
     public void Expand()
     {
@@ -93,13 +101,13 @@ internal sealed class Model
         _found(this);
     }
 
-    // No record lies above its shard's promise (section 3).
+    // Checks the invariant that no replica stores a record whose ballot is higher than the replica's promised ballot.
     private void CheckPromises()
     {
         for (var i = 0; i < Step.Scope.Members; i++)
         {
             if (PackedRecord.Ballot(Step.After.Replica(i, ReplicaAt.Record)) > Step.After.Replica(i, ReplicaAt.Promised))
-                Step.Fails($"replica {Step.Names[i]} holds a record above its promise");
+                Step.Fails($"replica {Step.Names[i]} stores a record whose ballot is higher than its promised ballot");
         }
     }
 }

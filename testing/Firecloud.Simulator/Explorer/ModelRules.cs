@@ -1,8 +1,8 @@
-// ModelRules.cs - the rules of the model that can be left out, named as in Protocol/Rules.cs, and the traps that do it, named as
-// in Simulation/Traps.cs.
+// The protocol rules that can be disabled in the model, and the mutants that disable them. The rules correspond to those of the
+// Rules class in Firecloud.Protocol, and the mutants have the same names as in the simulator.
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>Who decides.</summary>
+/// <summary>The rule that determines which sets of replicas form a quorum.</summary>
 internal enum Majority
 {
     OfVotes,
@@ -14,7 +14,9 @@ internal sealed record ModelRules
 {
     public static ModelRules Protocol { get; } = new();
 
-    /// <summary>The protocol with one rule left out, by the trap's name.</summary>
+    /// <summary>
+    /// Gets the rule set of each mutant, keyed by mutant name. A mutant is the protocol with one rule disabled.
+    /// </summary>
     public static IReadOnlyDictionary<string, ModelRules> ByTrap { get; } =
         new Dictionary<string, ModelRules>
         {
@@ -59,7 +61,7 @@ internal sealed record ModelRules
 
     public Majority IsQuorum { get; init; }
 
-    // Each of these is a rule that is kept.
+    // Each of the following properties is true if the corresponding protocol rule is enforced.
     public bool IsOutdated { get; init; } = true;
 
     public bool CountsAsHeld { get; init; } = true;
@@ -124,10 +126,10 @@ internal sealed record ModelRules
 
     public bool RewritesNewest { get; init; } = true;
 
-    /// <summary>The rules without those of some traps.</summary>
-    /// <exception cref="ArgumentException">There is no such trap here.</exception>
+    /// <summary>Returns the rule set of the mutant with the given name.</summary>
+    /// <exception cref="ArgumentException">The model checker has no mutant with this name.</exception>
     public static ModelRules Without(string trap) =>
         ByTrap.TryGetValue(trap, out var rules)
             ? rules
-            : throw new ArgumentException($"The explorer has no trap '{trap}'; it has {string.Join(", ", ByTrap.Keys)}.");
+            : throw new ArgumentException($"The model checker has no mutant named '{trap}'. Valid names: {string.Join(", ", ByTrap.Keys)}.");
 }

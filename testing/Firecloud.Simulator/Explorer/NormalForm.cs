@@ -1,5 +1,5 @@
-// NormalForm.cs - one form for states that have the same future: what nobody will look at any more is cleared, and replicas with
-// equal votes are sorted. A case is lost by none of it.
+// Converts a state to a canonical form, so that states with the same future behavior are visited only once. Data that no later
+// step reads is cleared, and replicas with equal votes are sorted. Neither reduction hides a violation.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class NormalForm(Step step, Messages messages, Gateways gateways, History history)
@@ -10,10 +10,10 @@ internal sealed class NormalForm(Step step, Messages messages, Gateways gateways
     private readonly int _lookups = step.Layout.Lookups;
     private readonly int _replicaSize = step.Layout.ReplicaSize;
 
-    // Replicas that may lose their memory name each other in their life vectors, so they can't be sorted.
+    // Replicas cannot be sorted if they can lose their state, because their crash vectors refer to each other by index.
     private readonly bool _sorts = !step.Scope.LosesMemory;
 
-    /// <summary>Where sorting has moved each replica: its name by place.</summary>
+    /// <summary>Gets the original number of each replica, indexed by its position after sorting.</summary>
     public int[] Names { get; } = [.. step.Names];
 
     public void Make()
@@ -62,7 +62,8 @@ internal sealed class NormalForm(Step step, Messages messages, Gateways gateways
         }
         if (state == JobState.Over)
         {
-            // The gateway may hear of the version that attempt 1 was given, until it has sent another.
+            // The version assigned to the first attempt is kept until the gateway retries, because the gateway can still receive
+            // it.
             if (_after.Call(call, CallAt.Attempt) > 1)
                 _after.Job(job, JobAt.Version) = 0;
             _after.Job(job, JobAt.Where) =
@@ -94,8 +95,8 @@ internal sealed class NormalForm(Step step, Messages messages, Gateways gateways
         _after.ClearAttempts(call);
     }
 
-    // Promises and versions only grow, unless a memory is lost: what no replica can take any more, and nobody waits for, is as
-    // good as lost.
+    // Promised ballots and versions only increase, unless a replica loses its state. A message can therefore be discarded when no
+    // replica can accept it any more and no coordinator waits for its responses.
     private bool IsOver(int message, bool forgetful)
     {
         var (record, marks) = (_after.Message(message), _after.Marks(message));
@@ -130,13 +131,13 @@ internal sealed class NormalForm(Step step, Messages messages, Gateways gateways
         return true;
     }
 
-    // The replica would report it to its owner.
+    // Returns true if the replica would reject the version because of its purge watermark and report that to the shard owner.
     private bool IsTooOld(int replica, int version) =>
         PackedRecord.Version(_after.Replica(replica, ReplicaAt.Record)) == 0
         && version <= _after.Replica(replica, ReplicaAt.Dropped)
         && version >> 3 >= _after.Replica(replica, ReplicaAt.Promised);
 
-    // The message may still change this replica.
+    // Returns true if delivering the message could still change the replica's state.
     private bool Changes(int replica, int version, long marks)
     {
         var own = _after.Replica(replica, ReplicaAt.Record);
@@ -153,7 +154,7 @@ internal sealed class NormalForm(Step step, Messages messages, Gateways gateways
         return (marks & Mark.DropSent) != 0 && version >= held;
     }
 
-    // Blocks of replicas with equal votes, by insertion.
+    // Sorts the blocks of replicas with equal votes by insertion sort.
     private void Sort()
     {
         if (step.Says)

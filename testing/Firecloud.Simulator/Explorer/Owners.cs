@@ -1,4 +1,5 @@
-// Owners.cs - what a coordinator does that holds a ballot (section 5): it ends Lookups, finds writes chosen, answers, gives up.
+// Models a shard owner, which is a coordinator that holds a ballot. The owner completes Prepare phases, detects chosen writes,
+// responds to requests and steps down.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Owners(
@@ -16,7 +17,7 @@ internal sealed class Owners(
     private readonly State _after = step.After;
     private readonly int _lookups = step.Layout.Lookups;
 
-    /// <summary>No write and no Lookup of the key is under way, and nobody waits.</summary>
+    /// <summary>Returns true if the coordinator has no write or Prepare in flight and no attempt is waiting at it.</summary>
     public static bool IsIdle(State state, int coordinator, int jobs)
     {
         if (state.Owner(coordinator, OwnerAt.LooksFor) != 0)
@@ -33,7 +34,7 @@ internal sealed class Owners(
         return true;
     }
 
-    /// <summary>All steps of one coordinator, but for tombstones.</summary>
+    /// <summary>Generates all steps of one coordinator, except those that purge tombstones.</summary>
     public void Expand(int coordinator)
     {
         if (_scope.Restarts > 0)
@@ -68,12 +69,12 @@ internal sealed class Owners(
             Evict(coordinator);
     }
 
-    // Those of the ballot that it holds.
+    // Returns the quorums of the epoch to which the coordinator's current ballot belongs.
     private Quorums QuorumsOf(int coordinator) => quorums[_scope.EpochOf((int)_before.Owner(coordinator, OwnerAt.Ballot))];
 
     private void GiveUp(int coordinator)
     {
-        step.Begin($"coordinator {coordinator} gives {_scope.Ballot((int)_before.Owner(coordinator, OwnerAt.Ballot))} up");
+        step.Begin($"coordinator {coordinator} steps down from ballot {_scope.Ballot((int)_before.Owner(coordinator, OwnerAt.Ballot))}");
         requests.Abandon(coordinator);
         step.End();
     }
@@ -82,7 +83,7 @@ internal sealed class Owners(
     {
         if (_before.Owner(coordinator, OwnerAt.Knows) == 0 || (_rules.MayEvict && !IsIdle(_before, coordinator, _scope.Jobs)))
             return;
-        step.Begin($"coordinator {coordinator} evicts the key");
+        step.Begin($"coordinator {coordinator} evicts the key from its cache");
         _after.Owner(coordinator, OwnerAt.Knows) = _after.Owner(coordinator, OwnerAt.Latest) = 0;
         if (!_rules.MayEvict)
             _after.Owner(coordinator, OwnerAt.Chosen) = 0;
@@ -103,7 +104,7 @@ internal sealed class Owners(
         for (var lost = 0; lost <= (CanLoseReply(job) ? 1 : 0); lost++)
         {
             step.Begin(
-                $"coordinator {coordinator} answers call {job / _scope.Attempts + 1}: {result}@{_scope.Version(version)}",
+                $"coordinator {coordinator} responds to call {job / _scope.Attempts + 1}: {result}@{_scope.Version(version)}",
                 lost == 1
             );
             history.Answer(job, result, version, kept: (how & 2) != 0);
@@ -120,7 +121,7 @@ internal sealed class Owners(
             canLose |= IsDecided(job) && CanLoseReply(job);
         for (var lost = 0; lost <= (canLose ? 1 : 0); lost++)
         {
-            step.Begin($"coordinator {coordinator} finds {_scope.Record(_before.Message(message))} chosen", lost == 1);
+            step.Begin($"coordinator {coordinator} learns that {_scope.Record(_before.Message(message))} is chosen", lost == 1);
             NoteChosen(coordinator, version);
             for (var job = 0; job < _scope.Jobs; job++)
             {
@@ -180,12 +181,12 @@ internal sealed class Owners(
     {
         var version = PackedRecord.Version(newest);
         step.Begin(
-            $"coordinator {coordinator} has looked up at {Named(set)}: {_scope.Record(newest)}{(decided ? "" : ", not decided")}"
+            $"coordinator {coordinator} completes Prepare with replicas {Named(set)}: {_scope.Record(newest)}{(decided ? "" : ", not known to be chosen")}"
         );
         if (_rules.HasLost && version >> 3 > _before.Owner(coordinator, OwnerAt.Ballot))
         {
             if (step.Says)
-                step.Note += ", above its ballot: gives that up";
+                step.Note += "; the version is higher than its ballot, so it steps down";
             requests.Abandon(coordinator);
             ref var highest = ref _after.Owner(coordinator, OwnerAt.Highest);
             highest = Math.Max(highest, version >> 3);
@@ -220,12 +221,13 @@ internal sealed class Owners(
         step.End();
     }
 
-    // A ghost: what a quorum of replicas was seen to hold. Later owners must find it, or a newer one.
+    // Checks that a Prepare finds the highest chosen version of a lower ballot, or a newer version. A ghost variable tracks the
+    // highest version that a quorum has accepted.
     private void CompareChosen(int coordinator, int version)
     {
         var highest = _after.Global(GlobalAt.HighestChosen);
         if (version != 0 && version < highest && highest >> 3 < _before.Owner(coordinator, OwnerAt.Ballot))
-            step.Fails($"a Lookup misses {_scope.Version(highest)}, which is chosen");
+            step.Fails($"a Prepare missed the chosen version {_scope.Version(highest)}");
     }
 
     private void Restart(int coordinator)
@@ -235,7 +237,7 @@ internal sealed class Owners(
             return;
         if (_rules.BootOfBallot && boot + 1 >= _scope.Boots)
             return;
-        step.Begin($"coordinator {coordinator} starts again");
+        step.Begin($"coordinator {coordinator} restarts");
         requests.Abandon(coordinator);
         for (var job = 0; job < _scope.Jobs; job++)
         {

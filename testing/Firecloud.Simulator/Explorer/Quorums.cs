@@ -1,8 +1,8 @@
-// Quorums.cs - counting (section 4): votes, each member once, and not at all where another answer that counts knows of a later
-// life. Sets of members are bit masks.
+// Counts votes in the model. Each member counts once, and a response is ignored if another response shows a later incarnation of
+// its sender. Sets of members are represented as bit masks.
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>The quorums of one epoch.</summary>
+/// <summary>The precomputed quorums of one epoch's configuration.</summary>
 internal sealed class Quorums
 {
     private readonly int _members;
@@ -42,10 +42,10 @@ internal sealed class Quorums
         ];
     }
 
-    /// <summary>Every replica, member or not.</summary>
+    /// <summary>Gets the bit mask of all replicas, including those that are not members in this epoch.</summary>
     public int All { get; }
 
-    /// <summary>Every member.</summary>
+    /// <summary>Gets the bit mask of the replicas that are members in this epoch.</summary>
     public int Everyone { get; }
 
     public bool this[int members] => _isQuorum[members];
@@ -56,7 +56,8 @@ internal sealed class Quorums
         Life(vector, member) >= life ? vector : vector & ~(3L << 2 * member) | (long)life << 2 * member;
 
     /// <summary>
-    /// Those of the answers that count; the replicas keep the vectors that they answered with in a field, at a shift.
+    /// Returns the responses that do not come from a stale incarnation. The field and shift locate the crash vector that each
+    /// replica sent with its response.
     /// </summary>
     public int Counted(State state, int answers, int field, int shift)
     {
@@ -76,7 +77,10 @@ internal sealed class Quorums
         return counted;
     }
 
-    /// <summary>A quorum, which without some one of the answers is none: the moment at which a coordinator acts.</summary>
+    /// <summary>
+    /// Returns true if the responses form a quorum that would be lost by removing one particular response. A coordinator acts
+    /// when such a quorum is first reached.
+    /// </summary>
     public bool IsJustReached(State state, int answers, int field, int shift)
     {
         if (!_losesMemory)
@@ -91,7 +95,10 @@ internal sealed class Quorums
         return false;
     }
 
-    /// <summary>Some of the answers are a quorum. With lives a set can be one, and a larger set none.</summary>
+    /// <summary>
+    /// Returns true if any subset of the responses forms a quorum. Subsets must be checked because an additional response can
+    /// reveal that another response comes from a stale incarnation.
+    /// </summary>
     public bool HasAny(State state, int answers, int field, int shift)
     {
         if (!_losesMemory)

@@ -1,10 +1,10 @@
-// Recoveries.cs - a replica that loses its memory, and takes everything from the others (section 7).
+// Models recovery, in which a replica loses its state and restores it from the other members.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
 {
-    // Of each other member: first word its life vector, promise (bits 8 to 15) and how far it is; second word its record, with
-    // what it dropped.
+    // A recovering replica keeps two words per source member. The first word holds the source's crash vector, its promised ballot
+    // (bits 8 to 15) and the following progress flags. The second word holds the source's record and purge watermark.
     private const long Noted = 1L << 60;
     private const long HasRecord = 1L << 61;
     private const long Whole = 1L << 62;
@@ -19,7 +19,10 @@ internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
     private readonly State _before = step.Before;
     private readonly State _after = step.After;
 
-    /// <summary>It has no memory, and asks for the life that others know.</summary>
+    /// <summary>
+    /// Erases the replica's state and starts the first recovery phase, which requests its last known incarnation number from the
+    /// other members.
+    /// </summary>
     public static void Begin(State state, int replica, int members)
     {
         state.Replica(replica, ReplicaAt.Record) =
@@ -75,7 +78,7 @@ internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
     private void Lose(int replica, bool recovers)
     {
         step.Begin(
-            $"replica {step.Names[replica]} {(recovers ? "starts again in the middle of its recovery" : "loses its memory")}"
+            $"replica {step.Names[replica]} {(recovers ? "restarts during its recovery" : "loses its state")}"
         );
         Begin(_after, replica, _scope.Members);
         _after.Global(GlobalAt.Forgot)++;
@@ -93,7 +96,7 @@ internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
         if (Got(replica, source) != 0)
             return;
         var lives = _before.Replica(source, ReplicaAt.Lives);
-        step.Begin($"replica {step.Names[source]} knows life {Quorums.Life(lives, replica)} of replica {step.Names[replica]}");
+        step.Begin($"replica {step.Names[source]} reports incarnation {Quorums.Life(lives, replica)} for replica {step.Names[replica]}");
         _after.Replica(replica, ReplicaAt.Got + 2 * source) = ToldLife | lives;
         step.End();
     }
@@ -103,18 +106,18 @@ internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
         var known = Quorums.Life(_before.Replica(source, ReplicaAt.Lives), replica);
         if (known > life)
         {
-            // Of a recovery that never ended. A quorum has to note the life that votes, or the next recovery takes its number
-            // again.
+            // The higher incarnation number belongs to a recovery that never completed. The replica must register a new number
+            // with a quorum, because a later recovery could otherwise reuse the number.
             if (known < MostLives)
                 BeginLife(replica, known + 1);
             return;
         }
-        step.Begin($"replica {step.Names[source]} notes life {life} of replica {step.Names[replica]}");
+        step.Begin($"replica {step.Names[source]} registers incarnation {life} of replica {step.Names[replica]}");
         var lives = Quorums.Raised(_before.Replica(source, ReplicaAt.Lives), replica, life);
         if (_rules.NotesLives)
             _after.Replica(source, ReplicaAt.Lives) = lives;
         _after.Replica(replica, ReplicaAt.Got + 2 * source) = Noted | lives | _before.Replica(source, ReplicaAt.Promised) << 8;
-        // Too early: records may go after it.
+        // The mutant reads the purge watermark too early, because the source can purge tombstones before it sends its record.
         if (!_rules.DroppedIn)
         {
             _after.Replica(replica, ReplicaAt.Got + 2 * source + 1) = PackedRecord.WithDropped(
@@ -136,7 +139,7 @@ internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
         ref var answer = ref _after.Replica(replica, ReplicaAt.Got + 2 * source + 1);
         if (Quorums.Life(got, source) != Quorums.Life(lives, source))
         {
-            step.Begin($"replica {step.Names[source]} has another life: replica {step.Names[replica]} asks it anew");
+            step.Begin($"replica {step.Names[source]} has a new incarnation, so replica {step.Names[replica]} restarts the transfer from it");
             state = answer = 0;
         }
         else if ((got & HasRecord) == 0)
@@ -147,7 +150,7 @@ internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
         }
         else
         {
-            step.Begin($"replica {step.Names[source]} sends what it dropped to replica {step.Names[replica]}");
+            step.Begin($"replica {step.Names[source]} sends its purge watermark to replica {step.Names[replica]}");
             state = got & ~255L | lives | HasRecord | Whole;
             if (_rules.DroppedIn)
                 answer = PackedRecord.WithDropped(answer, _before.Replica(source, ReplicaAt.Dropped));
@@ -183,13 +186,14 @@ internal sealed class Recoveries(Step step, IReadOnlyList<Quorums> quorums)
 
     private void BeginLife(int replica, int life)
     {
-        step.Begin($"replica {step.Names[replica]} begins life {life}");
+        step.Begin($"replica {step.Names[replica]} starts incarnation {life}");
         ForgetSources(_after, replica, _scope.Members);
         _after.Replica(replica, ReplicaAt.Phase) = AsksForState | life << 4;
         step.End();
     }
 
-    // Records count from whomever they came, the rest from those that have sent all.
+    // The replica considers records from every source. It takes promised ballots, purge watermarks and crash vectors only from
+    // sources that completed the transfer.
     private void End(int replica, int sources, int counted)
     {
         var (newest, lives, promised, dropped, holders) = (0L, 0L, 0, 0, 0);

@@ -1,5 +1,7 @@
-// Replicas.cs - what a replica answers, keeps and hears of (sections 3 and 4). Its answer is part of its step; a coordinator acts
-// on any set of answers at any later time. That covers loss, delay, reordering and repetition.
+// Models how a replica responds to requests, accepts records and receives repairs.
+//
+// A response is stored in the model state when the replica handles the request, and a coordinator can act on any subset of the
+// stored responses at any later time. This covers message loss, delay, reordering and duplication.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Replicas(Step step, Messages messages, Requests requests)
@@ -10,7 +12,7 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
     private readonly State _after = step.After;
     private readonly int _lookups = step.Layout.Lookups;
 
-    /// <summary>All steps of one replica that votes, but for tombstones of other keys.</summary>
+    /// <summary>Generates all steps of one voting replica, except those for tombstones of other keys.</summary>
     public void Expand(int replica)
     {
         for (var c = 0; c < _scope.Coordinators; c++)
@@ -33,7 +35,7 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
         }
     }
 
-    // By its promise, or it is of another epoch.
+    // A replica rejects a ballot that is lower than its promised ballot or that belongs to a different epoch.
     private bool IsRefused(int replica, long ballot) =>
         ballot < _before.Replica(replica, ReplicaAt.Promised)
         || (_rules.SameEpoch && _scope.EpochOf((int)ballot) != _before.Replica(replica, ReplicaAt.Epoch));
@@ -45,7 +47,7 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
             return;
         if (IsRefused(replica, ballot))
             return;
-        step.Begin($"replica {step.Names[replica]} answers the Lookup of {_scope.Ballot((int)ballot)}: {_scope.Record(record)}");
+        step.Begin($"replica {step.Names[replica]} responds to the Prepare for ballot {_scope.Ballot((int)ballot)}: {_scope.Record(record)}");
         if (_rules.Promises)
             _after.Replica(replica, ReplicaAt.Promised) = ballot;
         _after.Replica(replica, _lookups + coordinator) =
@@ -61,7 +63,7 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
             return;
         if (IsRefused(replica, ballot))
             return;
-        step.Begin($"replica {step.Names[replica]} answers the Confirm of call {job / _scope.Attempts + 1}");
+        step.Begin($"replica {step.Names[replica]} acknowledges the Confirm of call {job / _scope.Attempts + 1}");
         _after.Replica(replica, ReplicaAt.Promised) = ballot;
         _after.Replica(replica, ReplicaAt.Confirms) |= 1L << job;
         step.KeepLives(replica, ReplicaAt.ConfirmLives, 8 * job);
@@ -73,7 +75,7 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
         if (ReadAnswer.Of(_before, replica, call).IsThere)
             return;
         var record = _before.Replica(replica, ReplicaAt.Record);
-        step.Begin($"replica {step.Names[replica]} answers the Read of call {call + 1}: {_scope.Record(record)}");
+        step.Begin($"replica {step.Names[replica]} responds to the quorum read of call {call + 1}: {_scope.Record(record)}");
         _after.Replica(replica, ReplicaAt.Reads) |= (long)ReadAnswer.Of(record).Bits << 13 * call;
         step.KeepLives(replica, ReplicaAt.ReadLives, 8 * call);
         step.End();
@@ -95,11 +97,12 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
         var (awaited, answered) = (IsAwaited(record), (_before.Replica(replica, ReplicaAt.Oks) >> message & 1) != 0);
         if (!keeps && (answered || !awaited))
             return;
-        // With lives, an answer given again tells a newer vector, if it arrives.
+        // A repeated acknowledgement can carry a newer crash vector. One step is generated in which it is lost and one in which
+        // it arrives.
         for (var again = 0; again <= (_scope.LosesMemory && answered ? 1 : 0); again++)
         {
             step.Begin(
-                $"replica {step.Names[replica]} says ok to {_scope.Record(record)}{(keeps ? "" : $" and keeps {_scope.Record(own)}")}"
+                $"replica {step.Names[replica]} acknowledges the Accept of {_scope.Record(record)}{(keeps ? "" : $" and keeps {_scope.Record(own)}")}"
             );
             _after.Replica(replica, ReplicaAt.Promised) = ballot;
             if (keeps)
@@ -125,7 +128,8 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
             highest = Math.Max(highest, version);
     }
 
-    // Somebody waits for its answers: for the write, or to have the tombstone dropped.
+    // Returns true if the shard owner still waits for acknowledgements of the record, either to choose the write or to purge the
+    // tombstone.
     private bool IsAwaited(long record)
     {
         var version = PackedRecord.Version(record);
@@ -140,8 +144,8 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
             && PackedRecord.Version(_before.Owner(owner, OwnerAt.Latest)) == version;
     }
 
-    // The owner writes its newest record again, decided or not (section 8). What it has had dropped, every member had answered:
-    // it waits for no more answers.
+    // When a replica rejects a version because of its purge watermark, the owner rewrites the key's latest record, whether or not
+    // that record is chosen. A tombstone that is being purged is skipped, because every member has already acknowledged it.
     private void ReportTooOld(int replica, int message)
     {
         if ((_before.Marks(message) & Mark.DropSent) != 0)
@@ -154,20 +158,21 @@ internal sealed class Replicas(Step step, Messages messages, Requests requests)
             return;
         if (_rules.RewritesNewest && PackedRecord.Version(latest) != version)
             return;
-        step.Begin($"replica {step.Names[replica]} finds {_scope.Record(record)} too old; coordinator {owner} writes it again");
+        step.Begin($"replica {step.Names[replica]} rejects {_scope.Record(record)} because of its purge watermark; coordinator {owner} rewrites the record");
         _after.Replica(replica, ReplicaAt.Promised) = version >> 3;
         requests.Rewrite(owner, _rules.RewritesNewest ? latest : record);
         step.End();
     }
 
-    // Exchange and repair: any record that a replica ever held may be heard of, at any time.
+    // Models anti-entropy and read repair. Any record that a replica has ever stored can be copied to another replica at any
+    // time.
     private void Hear(int replica, int message)
     {
         var record = _before.Message(message);
         var (version, own) = (PackedRecord.Version(record), PackedRecord.Version(_before.Replica(replica, ReplicaAt.Record)));
         if (version <= own || (own == 0 && _rules.IsTooOldToHear && version <= _before.Replica(replica, ReplicaAt.Dropped)))
             return;
-        step.Begin($"replica {step.Names[replica]} hears of {_scope.Record(record)}");
+        step.Begin($"replica {step.Names[replica]} stores an unaccepted copy of {_scope.Record(record)}");
         _after.Replica(replica, ReplicaAt.Record) = record | PackedRecord.Heard;
         ref var promised = ref _after.Replica(replica, ReplicaAt.Promised);
         if (_rules.HearingPromises)

@@ -1,5 +1,4 @@
-// Requests.cs - how a coordinator runs an attempt under its ballot (sections 5 and 6), and what becomes of attempts when that is
-// lost.
+// Models how a coordinator executes an attempt under its ballot, and what happens to pending attempts when it loses the ballot.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Requests(Step step, Messages messages)
@@ -17,7 +16,10 @@ internal sealed class Requests(Step step, Messages messages)
         _after.Owner(coordinator, OwnerAt.Ballot) = _after.Owner(coordinator, OwnerAt.Highest) = ballot;
     }
 
-    /// <summary>The ballot is lost: what was not sent starts over, what is in flight is left undecided.</summary>
+    /// <summary>
+    /// Releases the coordinator's ballot. Attempts that have not sent an Accept can be resent, and in-flight writes remain
+    /// undecided.
+    /// </summary>
     public void Abandon(int coordinator)
     {
         for (var i = 0; i < _scope.Members; i++)
@@ -39,7 +41,10 @@ internal sealed class Requests(Step step, Messages messages)
         _after.Owner(coordinator, OwnerAt.Newest) = newest;
     }
 
-    /// <summary>The gateway is told so and sends the attempt anew, or is not, and waits in vain.</summary>
+    /// <summary>
+    /// Marks an attempt as not executed. The gateway can resend the attempt, unless the response is lost or a later attempt
+    /// exists.
+    /// </summary>
     public void NotRun(int job)
     {
         for (var i = 0; i < _scope.Members; i++)
@@ -79,7 +84,7 @@ internal sealed class Requests(Step step, Messages messages)
         }
     }
 
-    /// <summary>Runs an attempt on the newest record, which the coordinator knows.</summary>
+    /// <summary>Executes an attempt against the key's latest record, which is in the coordinator's cache.</summary>
     public void RunKnown(int coordinator, int job, bool confirmed)
     {
         var call = job / _scope.Attempts;
@@ -119,7 +124,8 @@ internal sealed class Requests(Step step, Messages messages)
         }
     }
 
-    // Another attempt's write is in flight here: once it is chosen that is the answer, whatever has followed it since.
+    // If another attempt of the same call has a write in flight at this coordinator, the retry waits for that write and returns
+    // its result, even if later writes have followed.
     private bool Joins(int coordinator, int job, int call)
     {
         for (var other = call * _scope.Attempts; other < (call + 1) * _scope.Attempts; other++)
@@ -134,7 +140,8 @@ internal sealed class Requests(Step step, Messages messages)
     }
 
     /// <summary>
-    /// Sends a record to all replicas; it is the key's newest from now on. When it is chosen it answers the attempt; -1: none.
+    /// Sends a record to all replicas and caches it as the key's latest record. The given attempt, if not -1, completes when the
+    /// record is chosen.
     /// </summary>
     public void Accept(int coordinator, long record, int job, int result)
     {
@@ -148,7 +155,7 @@ internal sealed class Requests(Step step, Messages messages)
         _after.Job(job, JobAt.Result) = result;
     }
 
-    /// <summary>Writes a record again, under the next version.</summary>
+    /// <summary>Writes an existing record again under the coordinator's next version.</summary>
     public void Rewrite(int coordinator, long record) =>
         Accept(coordinator, PackedRecord.Rewritten(record, NextVersion(coordinator)), -1, 0);
 

@@ -1,15 +1,17 @@
-// Scope.cs - how much is explored: so many replicas, coordinators, ballots and calls, and no more.
 using System.Globalization;
 
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>A ballot; they are numbered from 1 in their order.</summary>
+/// <summary>A ballot in the model. A scope numbers its ballots from 1 in ascending order.</summary>
 internal readonly record struct ModelBallot(int Epoch, int Round, int Node, int Boot);
 
-/// <summary>The bounds of one exploration, as the command line has them.</summary>
+/// <summary>
+/// The bounds of a model-checking run, such as the numbers of replicas, coordinators, ballots and calls, parsed from command-line
+/// options.
+/// </summary>
 internal sealed class Scope
 {
-    /// <summary>More do not fit into a state's words.</summary>
+    /// <summary>The upper bounds of a scope. Larger values do not fit into the bit fields of a model state.</summary>
     private const int MostMembers = 4,
         MostCalls = 7,
         MostJobs = 12,
@@ -18,19 +20,19 @@ internal sealed class Scope
         MostReads = 4;
 
     public const string Help = """
-          --calls p,x,g    what clients do, each once, at any time: p put, d delete, x and e the same returning the old value, c2 compare-and-set
-                           from value 2 (0: none), g get at an owner, r get by a Read from all. Call n writes value n. x@1 runs at coordinator
-                           1 only, others at any; g:1 begins when call 1 is over; x! has one attempt
-          --votes 1,1,1    one number per replica          --coordinators 2    --rounds 2     ballot rounds of each of them
-          --changes +1,-0  of members, one epoch each: a vote more in place 1, one less in place 0; 2=3 gives place 2 to replica 3
-          --attempts 1     above 1: gateways, ids, floors  --keep 2            ids kept in a record, 1 or 2
-          --forgets 0      how often replicas lose their memory
-          --restarts 0     how often coordinators start again, under the next of --boots 1
-          --refreshes 1    how often owners are asked to write a key again, with drop
-          --with a,b       hear: exchange and repair between replicas. cache: owners keep what they know (else it is evicted when idle).
-                           evict: at any time, too. drop: owners drop tombstones, and write old ones again. other: so is a tombstone of
-                           another key of the shard. strict: attempts take other paths (section 6, rule 2). told: versions told only grow
-                           along real time, and a Lookup misses no chosen version of a lower ballot
+          --calls p,x,g    client calls, each executed once at any time: p put, d delete, x get-and-put, e get-and-delete, c2 compare-and-set
+                           from value 2 (0 means absent), g get through the owner, r quorum read. Call n writes value n. x@1 is sent to
+                           coordinator 1 (default: any); g:1 starts after call 1 completes; x! is never retried
+          --votes 1,1,1    the votes of each replica       --coordinators 2    --rounds 2     ballot rounds per coordinator
+          --changes +1,-0  membership changes, one per epoch: +1 adds a vote to slot 1, -0 removes one from slot 0, 2=3 assigns slot 2 to replica 3
+          --attempts 1     attempts per call               --keep 2            deduplication entries per record (1 or 2), used with retries
+          --forgets 0      the maximum number of times that a replica loses its state
+          --restarts 0     the maximum number of coordinator restarts          --boots 1      boot IDs per coordinator; each restart uses one
+          --refreshes 1    the maximum number of times that an owner is asked to rewrite the key (requires --with drop)
+          --with a,b       optional features. hear: anti-entropy and read repair. cache: owners cache the key while it is idle.
+                           evict: as cache, with eviction at any time. drop: owners purge tombstones and rewrite old ones. other: a tombstone
+                           of another key in the shard is purged. strict: attempts can be reordered. told: also check that returned versions
+                           never decrease in real time and that a Prepare finds every chosen version of a lower ballot
         """;
 
     private static readonly string[] Names =
@@ -53,8 +55,8 @@ internal sealed class Scope
 
     private readonly Dictionary<string, string> _values = [];
 
-    /// <summary>Reads <c>--name value</c> pairs; see <see cref="Help"/>.</summary>
-    /// <exception cref="ArgumentException">A name is unknown, or a value is none or too large.</exception>
+    /// <summary>Parses a scope from <c>--name value</c> pairs, which <see cref="Help"/> describes.</summary>
+    /// <exception cref="ArgumentException">An option is unknown, or its value is missing, invalid or too large.</exception>
     public Scope(string flags)
     {
         Flags = flags;
@@ -63,12 +65,12 @@ internal sealed class Scope
         {
             if (!words[k].StartsWith("--", StringComparison.Ordinal) || !Names.Contains(words[k][2..]))
                 throw new ArgumentException(
-                    $"'{words[k]}' is not an argument of a scope; there are --{string.Join(", --", Names)}."
+                    $"'{words[k]}' is not a scope option. Valid options: --{string.Join(", --", Names)}."
                 );
             if (k + 1 == words.Length)
-                throw new ArgumentException($"{words[k]} needs a value.");
+                throw new ArgumentException($"Option {words[k]} requires a value.");
             if (!_values.TryAdd(words[k][2..], words[k + 1]))
-                throw new ArgumentException($"{words[k]} is there twice.");
+                throw new ArgumentException($"Option {words[k]} is specified more than once.");
         }
         int[] votes = [.. Text("votes", "1,1,1").Split(',').Select(v => Parse("votes", v, 0, 9))];
         var configurations = new List<Configuration> { new([.. Enumerable.Range(0, votes.Length)], votes) };
@@ -87,7 +89,7 @@ internal sealed class Scope
         Refreshes = Number("refreshes", 1, 0, 9);
         var with = Text("with", "").Split(',', StringSplitOptions.RemoveEmptyEntries);
         if (with.Except(Features).FirstOrDefault() is { } unknown)
-            throw new ArgumentException($"--with has no '{unknown}'; it has {string.Join(", ", Features)}.");
+            throw new ArgumentException($"'{unknown}' is not a valid feature for --with. Valid features: {string.Join(", ", Features)}.");
         (Hears, Evicts, Drops, DropsOthers) = (
             with.Contains("hear"),
             with.Contains("evict"),
@@ -95,7 +97,7 @@ internal sealed class Scope
             with.Contains("other")
         );
         (Caches, Overtakes, ComparesTold) = (Evicts || with.Contains("cache"), with.Contains("strict"), with.Contains("told"));
-        // Numbered in their order: by epoch, round, node, boot.
+        // Ballots are listed in ascending order (by epoch, round, node and boot ID), so that comparing indexes compares ballots.
         Ballots =
         [
             default,
@@ -105,39 +107,41 @@ internal sealed class Scope
             from boot in Enumerable.Range(0, boots)
             select new ModelBallot(epoch, round, node, boot),
         ];
-        Check(Members <= MostMembers, $"at most {MostMembers} replicas");
+        Check(Members <= MostMembers, $"at most {MostMembers} replicas are supported");
         if (Configurations.Any(c => c.Votes.Sum() == 0 || c.Members.Distinct().Count() < c.Members.Count))
-            throw new ArgumentException("Each epoch needs votes, and each of its places a replica of its own.");
-        Check(Calls.Count <= MostCalls, $"at most {MostCalls} calls");
+            throw new ArgumentException("Every epoch must have at least one vote and a different replica in each member slot.");
+        Check(Calls.Count <= MostCalls, $"at most {MostCalls} calls are supported");
         var mostJobs = LosesMemory ? MostForgetfulJobs : MostJobs;
-        Check(Jobs <= mostJobs, $"at most {mostJobs} attempts of all calls");
-        Check(Ballots.Count <= MostBallots + 1, $"at most {MostBallots} ballots: epochs * coordinators * rounds * boots");
-        Check(Calls.Skip(MostReads).All(c => c.Kind != CallKind.Read), $"r only among the first {MostReads} calls");
-        Check(Calls.All(c => c.After < Calls.Count && c.At < Coordinators), "calls name coordinators and calls that there are");
+        Check(Jobs <= mostJobs, $"at most {mostJobs} attempts are supported across all calls");
+        Check(Ballots.Count <= MostBallots + 1, $"at most {MostBallots} ballots (epochs * coordinators * rounds * boots) are supported");
+        Check(Calls.Skip(MostReads).All(c => c.Kind != CallKind.Read), $"only the first {MostReads} calls can be quorum reads (r)");
+        Check(Calls.All(c => c.After < Calls.Count && c.At < Coordinators), "a call refers to a coordinator or a preceding call that does not exist");
         if (Enumerable.Range(0, Calls.Count).Any(WaitsForItself))
-            throw new ArgumentException("Calls wait for each other: none of them would begin.");
+            throw new ArgumentException("The calls have a circular dependency, so some of them can never start.");
 
         static void Check(bool fits, string bound)
         {
             if (!fits)
-                throw new ArgumentException($"The scope is too large: {bound}.");
+                throw new ArgumentException($"Invalid scope: {bound}.");
         }
     }
 
     public string Flags { get; }
 
-    /// <summary>By epoch, from 0.</summary>
+    /// <summary>Gets the configuration of each epoch, indexed by the zero-based epoch.</summary>
     public IReadOnlyList<Configuration> Configurations { get; }
 
     public IReadOnlyList<Call> Calls { get; }
 
-    /// <summary>A version is the number of its ballot * 8 + sequence.</summary>
+    /// <summary>
+    /// Gets all ballots in ascending order, starting at index 1. A version is encoded as ballot index * 8 + sequence.
+    /// </summary>
     public IReadOnlyList<ModelBallot> Ballots { get; }
 
-    /// <summary>Of all epochs together.</summary>
+    /// <summary>Gets the total number of replicas across all epochs.</summary>
     public int Members { get; }
 
-    /// <summary>Replicas may lose their memory, or come without any.</summary>
+    /// <summary>Gets a value indicating whether a replica can lose its state or join the cluster with an empty store.</summary>
     public bool LosesMemory => Forgets > 0 || Members > Configurations[0].Members.Count;
 
     public int Coordinators { get; }
@@ -174,14 +178,17 @@ internal sealed class Scope
 
     public bool IsMember(int replica, int epoch) => Configurations[epoch].Members.Contains(replica);
 
-    /// <summary>It was no member in some epoch from one to another.</summary>
+    /// <summary>
+    /// Returns true if the replica was not a member in at least one epoch from <paramref name="from"/> (inclusive) to
+    /// <paramref name="to"/> (exclusive).
+    /// </summary>
     public bool WasAway(int replica, int from, int to) =>
         Configurations.Skip(from).Take(to - from).Any(c => !c.Members.Contains(replica));
 
-    /// <summary>An epoch's quorums meet those of an earlier one.</summary>
+    /// <summary>Returns true if every quorum of an epoch intersects every quorum of an earlier epoch.</summary>
     public bool Follows(int epoch, int earlier) => Configurations[epoch].Meets(Configurations[earlier]);
 
-    /// <summary>Two replicas have equal votes in every epoch.</summary>
+    /// <summary>Returns true if two replicas have the same number of votes in every epoch.</summary>
     public bool AreAlike(int one, int other) => Configurations.All(c => c.VotesOf(one) == c.VotesOf(other));
 
     public string Ballot(int ballot)
@@ -203,12 +210,12 @@ internal sealed class Scope
         var value = PackedRecord.IsTombstone(record)
             ? "deleted"
             : PackedRecord.Value(record).ToString(CultureInfo.InvariantCulture);
-        return $"{value}@{Version(PackedRecord.Version(record))}{(PackedRecord.IsHeard(record) ? " (heard)" : "")}";
+        return $"{value}@{Version(PackedRecord.Version(record))}{(PackedRecord.IsHeard(record) ? " (unaccepted)" : "")}";
     }
 
     private string Text(string name, string normal) => _values.GetValueOrDefault(name, normal);
 
-    // Some call would never begin, and what it does not do breaks nothing.
+    // Detects a dependency cycle. The calls in a cycle would never start, so the check would pass without testing them.
     private bool WaitsForItself(int call)
     {
         var next = call;

@@ -1,11 +1,12 @@
-// Scopes.cs - the scopes that have names: those that every build exhausts, those that take minutes, and the smallest known for
-// each trap. docs/testing.md says what was exhausted.
+// The predefined scopes (bounded models) of the model checker. docs/testing.md lists the results of checking them.
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>A name, and the flags as on the command line: <see cref="Scope.Help"/>.</summary>
+/// <summary>
+/// A predefined scope, consisting of a name and the command-line options that <see cref="Scope.Help"/> describes.
+/// </summary>
 internal sealed record NamedScope(string Name, string Flags)
 {
-    /// <summary>With the rules as they are, exhausted by every build.</summary>
+    /// <summary>Gets the small scopes, which every build checks exhaustively against the unmodified protocol.</summary>
     public static IReadOnlyList<NamedScope> Small { get; } =
     [
         new("hearing", "--calls p,x,g --rounds 1 --with hear,told"),
@@ -21,7 +22,7 @@ internal sealed record NamedScope(string Name, string Flags)
         new("replaced", "--changes 2=3 --calls p@0,x@1 --rounds 1"),
     ];
 
-    /// <summary>On request: seconds to minutes each.</summary>
+    /// <summary>Gets the large scopes, which take seconds to minutes each and are checked only on request.</summary>
     public static IReadOnlyList<NamedScope> Large { get; } =
     [
         new("hearing-twice", "--calls p,x,g --with hear,told"),
@@ -41,7 +42,7 @@ internal sealed record NamedScope(string Name, string Flags)
         new("three-retries", "--calls x@0,x@1,x@0 --attempts 2 --rounds 1"),
     ];
 
-    /// <summary>By trap: the flags of a small scope in which it is found.</summary>
+    /// <summary>Gets, for each mutant name, the options of a small scope in which the model checker detects the mutant.</summary>
     public static IReadOnlyDictionary<string, string> ByTrap { get; } =
         new Dictionary<string, string>
         {
@@ -79,8 +80,11 @@ internal sealed record NamedScope(string Name, string Flags)
             ["rewriteold"] = "--calls p@0,x@0,g@0:2 --coordinators 1 --rounds 1 --refreshes 0 --with drop,other",
         };
 
-    /// <summary>The scopes of these names; none: <see cref="Small"/>; <c>large</c>: all of <see cref="Large"/>.</summary>
-    /// <exception cref="ArgumentException">There is no such scope.</exception>
+    /// <summary>
+    /// Returns the scopes with the given names. An empty list selects <see cref="Small"/>, and the name <c>large</c> selects all
+    /// of <see cref="Large"/>.
+    /// </summary>
+    /// <exception cref="ArgumentException">No scope has one of the given names.</exception>
     public static IReadOnlyList<NamedScope> Choose(IReadOnlyList<string> names)
     {
         NamedScope[] all = [.. Small, .. Large];
@@ -89,6 +93,6 @@ internal sealed record NamedScope(string Name, string Flags)
         return [.. names.SelectMany(n => n == "large" ? Large : [all.FirstOrDefault(s => s.Name == n) ?? throw Unknown(n)])];
 
         ArgumentException Unknown(string name) =>
-            new($"There is no scope '{name}'; there are {string.Join(", ", all.Select(s => s.Name))}, and large.");
+            new($"Unknown scope '{name}'. Valid names: {string.Join(", ", all.Select(s => s.Name))}, large.");
     }
 }

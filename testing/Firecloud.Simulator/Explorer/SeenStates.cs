@@ -1,8 +1,12 @@
-// SeenStates.cs - which states were met, as 64-bit hashes in an open table, and the step that led to each. With n of them the
-// chance that two have one hash, and a part is missed, is about n² / 2^65: 1 in 100,000 for 20 million.
+// Stores visited states as 64-bit hashes in an open-addressing table, together with the step that led to each state.
+//
+// A hash collision would hide part of the state space. For n states its probability is about n² / 2^65, which is 1 in 100,000 for
+// 20 million states.
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>Threads add to it at one time; <see cref="Grow"/> is called by one alone.</summary>
+/// <summary>
+/// The set of visited states. Threads can add states concurrently, but <see cref="Grow"/> requires exclusive access.
+/// </summary>
 internal sealed class SeenStates
 {
     private const int BlockBits = 16;
@@ -15,17 +19,18 @@ internal sealed class SeenStates
 
     public int Count => _count;
 
-    /// <summary>So many states are the most that can be numbered: 2.1 thousand million.</summary>
+    /// <summary>Gets the maximum number of states that the set can index, which is about 2.1 billion.</summary>
     public static long Most => (long)MostBlocks << BlockBits;
 
     public long Bytes => _hashes.Length * 8L + _count * 8L;
 
     /// <summary>
-    /// Time to <see cref="Grow"/>: threads finish the page that they are at, for which the other half is room enough.
+    /// Gets a value indicating whether <see cref="Grow"/> must be called. The free half of the table is large enough for the
+    /// worker threads to finish their current pages.
     /// </summary>
     public bool IsHalfFull => _count * 2L >= _hashes.Length;
 
-    /// <summary>False where a state of this hash was met before.</summary>
+    /// <summary>Adds a state's hash. Returns false if the hash was already present.</summary>
     public bool Add(ulong hash)
     {
         if (hash == 0)
@@ -43,7 +48,9 @@ internal sealed class SeenStates
         }
     }
 
-    /// <summary>The next state's number, from 0, and how it was reached.</summary>
+    /// <summary>
+    /// Assigns the next zero-based state index and records the parent state and the step that led to the new state.
+    /// </summary>
     public int Number(int parent, int step)
     {
         var number = Interlocked.Increment(ref _count) - 1;
@@ -57,7 +64,7 @@ internal sealed class SeenStates
         return number;
     }
 
-    /// <summary>The steps from the first state to this one.</summary>
+    /// <summary>Returns the step indexes of the path from the initial state to the given state.</summary>
     public List<int> WayTo(int number)
     {
         var steps = new List<int>();
@@ -71,7 +78,7 @@ internal sealed class SeenStates
         return steps;
     }
 
-    /// <summary>Doubles the room.</summary>
+    /// <summary>Doubles the capacity of the hash table.</summary>
     public void Grow()
     {
         var old = _hashes;

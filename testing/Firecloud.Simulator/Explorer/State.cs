@@ -1,4 +1,4 @@
-// State.cs - one state of the model, as words; Layout.cs says which word is what.
+// One state of the model, stored as an array of 64-bit words. Layout.cs defines the meaning of each word.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class State(Layout layout)
@@ -23,7 +23,7 @@ internal sealed class State(Layout layout)
 
     public ref long Global(int field) => ref Words[_globals + field];
 
-    /// <summary>The record of an Accept.</summary>
+    /// <summary>Returns a reference to the packed record of an in-flight Accept request.</summary>
     public ref long Message(int message) => ref Words[_messages + 2 * message];
 
     public ref long Marks(int message) => ref Words[_messages + 2 * message + 1];
@@ -34,7 +34,10 @@ internal sealed class State(Layout layout)
 
     public int Linearizations => (int)Words[_globals + GlobalAt.Linearizations];
 
-    /// <summary>The words that are in use: what lies behind them is left from other states.</summary>
+    /// <summary>
+    /// Gets the words that are in use, up to the last in-flight message. The unused message slots contain stale data from other
+    /// states.
+    /// </summary>
     public Span<long> Body => Words.AsSpan(0, _messages + 2 * Messages);
 
     public Span<long> History => Words.AsSpan(_linearizations, Linearizations);
@@ -43,7 +46,9 @@ internal sealed class State(Layout layout)
 
     public void ClearOwner(int coordinator) => Array.Clear(Words, _owners + coordinator * OwnerAt.Size, OwnerAt.Size);
 
-    /// <summary>What section 6 keeps of a call.</summary>
+    /// <summary>
+    /// Clears the retry state of a call: its attempt count, first ballot, floor and the attempts that coordinators have seen.
+    /// </summary>
     public void ClearAttempts(int call) =>
         Array.Clear(Words, _calls + call * CallAt.Size + CallAt.Attempt, CallAt.Size - CallAt.Attempt);
 
@@ -53,7 +58,7 @@ internal sealed class State(Layout layout)
         other.History.CopyTo(Words.AsSpan(_linearizations));
     }
 
-    /// <summary>64 bits that tell states apart: see <see cref="SeenStates"/>.</summary>
+    /// <summary>Returns the 64-bit hash that identifies this state in <see cref="SeenStates"/>.</summary>
     public ulong Hash()
     {
         var hash = 0x9E3779B97F4A7C15;

@@ -1,10 +1,10 @@
-// StatePages.cs - states that wait to be expanded, as bytes: a state's number, then for every two words how many bytes each has,
-// and these.
+// Compresses the states that are queued for expansion. Each state is written as its index followed by its words in pairs. Each
+// pair consists of one byte with the two lengths, followed by the significant bytes of both words.
 using System.Buffers.Binary;
 
 namespace Firecloud.Simulator.Explorer;
 
-/// <summary>Writes states one after the other.</summary>
+/// <summary>Serializes model states into a page of bytes.</summary>
 internal sealed class StateWriter(Layout layout)
 {
     private const int MostBytesPerWord = 9;
@@ -24,7 +24,9 @@ internal sealed class StateWriter(Layout layout)
         Write(state.History);
     }
 
-    /// <summary>What was written since; null: nothing.</summary>
+    /// <summary>
+    /// Returns the bytes written since the previous call and resets the writer. Returns null if nothing was written.
+    /// </summary>
     public byte[]? Take()
     {
         if (Length == 0)
@@ -56,14 +58,14 @@ internal sealed class StateWriter(Layout layout)
     }
 }
 
-/// <summary>Reads them again.</summary>
+/// <summary>Deserializes the model states in a page that <see cref="StateWriter"/> produced.</summary>
 internal sealed class StateReader(Layout layout, byte[] page)
 {
     private int _at;
 
     public bool IsAtEnd => _at == page.Length;
 
-    /// <summary>Returns the state's number.</summary>
+    /// <summary>Reads the next state into <paramref name="state"/> and returns the state's index.</summary>
     public int Read(State state)
     {
         var number = BinaryPrimitives.ReadInt32LittleEndian(page.AsSpan(_at));

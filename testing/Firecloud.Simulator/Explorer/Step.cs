@@ -1,16 +1,18 @@
-// Step.cs - one step of the model: the state before, and the one that is being made of it.
 using System.Runtime.CompilerServices;
 
 namespace Firecloud.Simulator.Explorer;
 
 /// <summary>
-/// Between <see cref="Begin"/> and <see cref="End"/> the rules change <see cref="After"/>; they decide by <see cref="Before"/>.
+/// One transition of the model. Between <see cref="Begin"/> and <see cref="End"/>, the model reads <see cref="Before"/> and
+/// modifies <see cref="After"/>.
 /// </summary>
 internal sealed class Step
 {
     private readonly Action _ended;
 
-    /// <summary><c>ended</c> is called after each step that stays in the scope.</summary>
+    /// <summary>
+    /// Creates a reusable step. The <c>onCompleted</c> callback runs after each transition that stays within the scope.
+    /// </summary>
     public Step(Scope scope, ModelRules rules, Action ended)
     {
         (Scope, Rules, Layout, _ended) = (scope, rules, new Layout(scope), ended);
@@ -28,27 +30,37 @@ internal sealed class Step
 
     public State After { get; }
 
-    /// <summary>The violation that the step shows; null: none.</summary>
+    /// <summary>Gets the description of the violation that this step caused, or null if there is none.</summary>
     public string? Wrong { get; private set; }
 
-    /// <summary>Its number among the steps from <see cref="Before"/>, from 1.</summary>
+    /// <summary>Gets or sets the one-based index of this step among all steps from <see cref="Before"/>.</summary>
     public int Index { get; set; }
 
-    /// <summary>The replies of this step do not arrive.</summary>
+    /// <summary>Gets a value indicating whether the responses that this step sends to gateways are lost.</summary>
     public bool LosesReplies { get; private set; }
 
-    /// <summary>It goes beyond the scope, and is not looked at.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether this step exceeds the bounds of the scope and is therefore discarded.
+    /// </summary>
     public bool IsBeyond { get; set; }
 
-    /// <summary>Some step needed more Accepts under way than there is room for: the scope is not exhausted.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether any step exceeded the limit of in-flight Accept requests, which makes the search
+    /// incomplete.
+    /// </summary>
     public bool HadNoRoom { get; set; }
 
-    /// <summary>Write <see cref="Note"/>: for the way to a violation only.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether steps are described in <see cref="Note"/>. Descriptions are needed only to print a
+    /// counterexample.
+    /// </summary>
     public bool Says { get; set; }
 
     public string Note { get; set; } = "";
 
-    /// <summary>What <see cref="Note"/> calls each replica: sorting moves them.</summary>
+    /// <summary>
+    /// Gets the original number of each replica for use in <see cref="Note"/>, because symmetry reduction reorders the replicas.
+    /// </summary>
     public int[] Names { get; }
 
     public void Begin([InterpolatedStringHandlerArgument("")] NoteHandler note, bool losesReplies = false)
@@ -69,11 +81,12 @@ internal sealed class Step
 
     public void Fails(string violation) => Wrong ??= violation;
 
-    /// <summary>A part of a note, "" where nobody reads it.</summary>
+    /// <summary>Formats part of a step description. Returns an empty string if tracing is disabled.</summary>
     public string Text([InterpolatedStringHandlerArgument("")] NoteHandler text) => Says ? text.ToString() : "";
 
     /// <summary>
-    /// Takes back that a replica answered: these bits of a field, and the life vector at a shift that it answered with.
+    /// Removes a replica's stored response by clearing the given bits of a field and the crash vector that was sent with the
+    /// response.
     /// </summary>
     public void Forget(int replica, int field, long bits, int livesField, int shift)
     {
@@ -82,7 +95,7 @@ internal sealed class Step
             After.Replica(replica, livesField) &= ~(255L << shift);
     }
 
-    /// <summary>Keeps the life vector that a replica answers with.</summary>
+    /// <summary>Stores the replica's current crash vector as part of the response that the replica is sending.</summary>
     public void KeepLives(int replica, int livesField, int shift)
     {
         if (!Scope.LosesMemory)
@@ -92,7 +105,9 @@ internal sealed class Step
     }
 }
 
-/// <summary>Builds a note only where <see cref="Step.Says"/>; else not even its parts are evaluated.</summary>
+/// <summary>
+/// An interpolated string handler that evaluates and formats its arguments only if <see cref="Step.Says"/> is true.
+/// </summary>
 [InterpolatedStringHandler]
 internal ref struct NoteHandler
 {

@@ -1,4 +1,4 @@
-// Tombstones.cs - owners have them dropped, and write old ones again (section 8).
+// Models how shard owners purge tombstones and rewrite old tombstones under their current ballot.
 namespace Firecloud.Simulator.Explorer;
 
 internal sealed class Tombstones(Step step, Messages messages, Requests requests)
@@ -9,7 +9,7 @@ internal sealed class Tombstones(Step step, Messages messages, Requests requests
     private readonly State _before = step.Before;
     private readonly State _after = step.After;
 
-    /// <summary>An owner's steps.</summary>
+    /// <summary>Generates the steps in which a shard owner purges or rewrites a tombstone.</summary>
     public void ExpandOwner(int coordinator)
     {
         var ballot = _before.Owner(coordinator, OwnerAt.Ballot);
@@ -21,14 +21,15 @@ internal sealed class Tombstones(Step step, Messages messages, Requests requests
             return;
         for (var m = 0; m < _before.Messages; m++)
             SendDrop(coordinator, m);
-        // A replica reports an old tombstone, or what it may not take; also where a quorum holds nothing.
+        // The owner rewrites the key when a replica reports an old tombstone or a record that it had to reject. This can happen
+        // even if a quorum has no record of the key.
         var (knows, latest) = (_before.Owner(coordinator, OwnerAt.Knows) == 1, _before.Owner(coordinator, OwnerAt.Latest));
         var isOwn = knows && PackedRecord.Ballot(latest) == ballot && !_scope.DropsOthers;
         if (_before.Global(GlobalAt.Refreshed) >= _scope.Refreshes || isOwn)
             return;
         if (!Owners.IsIdle(_before, coordinator, _scope.Jobs))
             return;
-        step.Begin($"coordinator {coordinator} is to write the key's newest record again");
+        step.Begin($"coordinator {coordinator} is asked to rewrite the key's latest record");
         _after.Global(GlobalAt.Refreshed)++;
         if (knows)
             requests.Rewrite(coordinator, latest);
@@ -37,7 +38,7 @@ internal sealed class Tombstones(Step step, Messages messages, Requests requests
         step.End();
     }
 
-    /// <summary>A replica's steps.</summary>
+    /// <summary>Generates the steps in which a replica purges a tombstone or accepts the tombstone of another key.</summary>
     public void ExpandReplica(int replica)
     {
         for (var m = 0; m < _before.Messages; m++)
@@ -74,20 +75,20 @@ internal sealed class Tombstones(Step step, Messages messages, Requests requests
         var votes = messages.QuorumsOf(message);
         if ((votes.Everyone & ~counted) != 0 && (step.Rules.MayDrop || !votes[counted]))
             return;
-        step.Begin($"coordinator {coordinator} has {(isOther ? "the other key's tombstone" : _scope.Record(record))} dropped");
+        step.Begin($"coordinator {coordinator} requests the purge of {(isOther ? "the other key's tombstone" : _scope.Record(record))}");
         _after.Marks(message) |= Mark.DropSent;
         if (!isOther && Owners.IsIdle(_before, coordinator, _scope.Jobs))
             _after.Owner(coordinator, OwnerAt.Knows) = _after.Owner(coordinator, OwnerAt.Latest) = 0;
         step.End();
     }
 
-    // Exactly that version, or nothing.
+    // A replica purges its record only if the version matches the purge request exactly.
     private void Drop(int replica, int message)
     {
         var version = PackedRecord.Version(_before.Message(message));
         if (PackedRecord.Version(_before.Replica(replica, ReplicaAt.Record)) != version)
             return;
-        step.Begin($"replica {step.Names[replica]} drops {_scope.Record(_before.Message(message))}");
+        step.Begin($"replica {step.Names[replica]} purges {_scope.Record(_before.Message(message))}");
         _after.Replica(replica, ReplicaAt.Record) = 0;
         ref var dropped = ref _after.Replica(replica, ReplicaAt.Dropped);
         dropped = Math.Max(dropped, version);
@@ -102,14 +103,14 @@ internal sealed class Tombstones(Step step, Messages messages, Requests requests
         {
             if ((_before.Marks(message) & Mark.DropSent) == 0 || _before.Replica(replica, ReplicaAt.Dropped) >= version)
                 return;
-            step.Begin($"replica {step.Names[replica]} drops the other key's tombstone {_scope.Version(version)}");
+            step.Begin($"replica {step.Names[replica]} purges the other key's tombstone {_scope.Version(version)}");
             _after.Replica(replica, ReplicaAt.Dropped) = version;
             step.End();
             return;
         }
         if (version >> 3 < _before.Replica(replica, ReplicaAt.Promised))
             return;
-        step.Begin($"replica {step.Names[replica]} says ok to the other key's tombstone {_scope.Version(version)}");
+        step.Begin($"replica {step.Names[replica]} accepts the other key's tombstone {_scope.Version(version)}");
         _after.Replica(replica, ReplicaAt.Promised) = version >> 3;
         _after.Replica(replica, ReplicaAt.Oks) |= 1L << message;
         messages.KeepLives(replica, message);

@@ -1,25 +1,28 @@
-// AnswerCount.cs - could a coordinator count these answers as a quorum (protocol.md section 4)? Written anew, not with the
-// product's Tally: what one of the two has wrong the other may have right.
+// Determines whether a coordinator could count a set of responses as a quorum. This implementation is deliberately independent of
+// the production Tally class, so that the two are unlikely to share a bug.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>One member's answer.</summary>
-/// <param name="Member">Its index.</param>
-/// <param name="Lives">The lives it knew; equal vectors are one object.</param>
-/// <param name="Version">What it held, where that was asked.</param>
+/// <summary>A response that one member sent to a coordinator.</summary>
+/// <param name="Member">The index of the member that sent the response.</param>
+/// <param name="Lives">The crash vector in the response. Vectors are interned, so equal vectors are the same object.</param>
+/// <param name="Version">The version that the member stored for the key, if the request asked for it.</param>
 internal readonly record struct MemberAnswer(int Member, Lives Lives, EntryVersion Version);
 
 internal static class AnswerCount
 {
     /// <summary>
-    /// True where there are answers, one per member and none of a life that another of them outdates, that amount to a quorum.
-    /// Any may be lost, or come first: so it is enough that there is such a choice.
+    /// Returns true if some subset of the responses forms a quorum, with one response per member and no response from an
+    /// incarnation that another selected response shows to be stale. Any subset is sufficient, because responses can be lost or
+    /// reordered.
     /// </summary>
-    /// <param name="answers">All that were sent.</param>
-    /// <param name="votes">The members' votes.</param>
-    /// <param name="ofAll">Not a quorum but all members are wanted.</param>
-    /// <param name="below">Only answers with an older version than this one; any where it is none.</param>
+    /// <param name="answers">All responses that were sent.</param>
+    /// <param name="votes">The votes of the members.</param>
+    /// <param name="ofAll">True to require a response from every member instead of a quorum.</param>
+    /// <param name="below">
+    /// An exclusive upper bound on the version of the responses to consider, or the default value for no bound.
+    /// </param>
     public static bool CanCount(List<MemberAnswer> answers, Votes votes, bool ofAll, EntryVersion below = default)
     {
         var (members, lives, same) = (0u, (Lives?)null, true);

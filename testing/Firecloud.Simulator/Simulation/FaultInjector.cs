@@ -1,7 +1,7 @@
-// FaultInjector.cs - what goes wrong, and the healing at the end.
+// Injects random faults into a simulation run and heals the cluster at the end of the run.
 //
-// WATCH    memory is lost only where the others still hold a quorum that has its memory: beyond that the group has to stop
-//          (protocol.md section 7), and there is nothing to check.
+// A node loses its state only if the other nodes still form a quorum with complete state. Otherwise the cluster would have to
+// stop, and there would be nothing left to check.
 using System.Numerics;
 using Firecloud.Protocol;
 
@@ -21,7 +21,9 @@ internal sealed class FaultInjector
         _kinds = [.. All.Where(f => (world.Options.Faults & f) != 0)];
     }
 
-    /// <summary>False when no quorum has its memory any more.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the cluster can still make progress. False if no quorum of nodes has retained its state.
+    /// </summary>
     public bool CanBeLive { get; private set; } = true;
 
     public void Begin()
@@ -97,19 +99,22 @@ internal sealed class FaultInjector
         Next();
     }
 
-    /// <summary>A node that is down comes up.</summary>
+    /// <summary>Restarts a node if it is down.</summary>
     public void Restart(SimNode node)
     {
         if (node.IsUp)
             return;
         node.Start();
         if (!node.IsUp)
-            return; // it has no place
+            return; // The node is not a member, so it did not start.
         node.SetView(_world.TrueView(node.Id));
         NoticeLinks();
     }
 
-    /// <summary>A quorum drawn at random becomes healthy, and the others fall silent or become healthy too.</summary>
+    /// <summary>
+    /// Ends the fault phase by making a random quorum healthy. The remaining nodes are either disconnected or made healthy as
+    /// well.
+    /// </summary>
     public void Heal()
     {
         CanBeLive = _world.Group.IsQuorum(_ => true);
@@ -117,7 +122,7 @@ internal sealed class FaultInjector
             return;
         var all = (1u << _world.Members) - 1;
         var healthy = all;
-        // Where nothing ever went wrong, nobody falls silent now.
+        // A fault-free run keeps all nodes healthy.
         for (var tries = 0; _world.Options.HealthyMs == 0 && tries < 20 && !_random.OneIn(4); tries++)
         {
             healthy = (uint)_random.Next(1 << _world.Members);
@@ -178,7 +183,8 @@ internal sealed class FaultInjector
 
     private void AskForMore()
     {
-        // Members of different epochs do not count each other: whoever is behind has to hear of it first, and all that he has.
+        // Members in different epochs cannot form a quorum together, so the final operations are delayed until lagging members
+        // have received the latest configuration.
         var isBehind = _world.Nodes.Where(n => n.IsUp).DistinctBy(n => n.Configuration.Epoch).Count() > 1;
         var begin = isBehind ? 2 * _world.Options.DetectAfter + 500 : 0;
         for (var key = 0; key < _world.Keys.Length; key++)
@@ -187,8 +193,9 @@ internal sealed class FaultInjector
         }
         if (!_world.Options.AsksEveryNode)
             return;
-        // Once the owners have settled. The first put may honestly be unknown: its owner may learn only from it that it was
-        // deposed, and a gateway that was restarted knows of no version that is surely older than its own.
+        // These operations start after shard ownership has stabilized. The first put may legitimately return "unknown", because
+        // that put may be how an old owner learns that it was deposed, and a restarted gateway knows no version that is certainly
+        // older than its write.
         var delay = 3000;
         foreach (var place in _world.Places)
         {
@@ -220,7 +227,8 @@ internal sealed class FaultInjector
         NoticeLinks();
     }
 
-    // Every place goes to one of two to four sides at random: every shape comes up, also clients on the small side.
+    // Assigns every node and client to one of two to four random partitions, so that all partition shapes occur, including
+    // clients on the minority side.
     private void Partition()
     {
         var sides = 2 + _random.Next(3);
@@ -247,7 +255,9 @@ internal sealed class FaultInjector
         NoticeLinks();
     }
 
-    /// <summary>Whoever does not see his links as they are, will after a while.</summary>
+    /// <summary>
+    /// Schedules a delayed update for every node or client whose view of reachability or disk space is out of date.
+    /// </summary>
     public void NoticeLinks()
     {
         foreach (var place in _world.Places)
@@ -272,8 +282,8 @@ internal sealed class FaultInjector
         _world.After(1 + _random.Next(500), new SimEvent(EventKind.NoticeLinks, place.Id, place.Id, null, -1));
     }
 
-    // The others notice at once that they don't reach a node, and it does not: an owner that believes itself one, in front of
-    // clients that still reach it.
+    // Cuts off a node without its knowledge, while the other nodes detect the failure immediately. The node can then still act as
+    // shard owner for the clients that reach it.
     private void QuietCut(SimNode node)
     {
         foreach (var other in _world.Nodes)
@@ -339,7 +349,8 @@ internal sealed class FaultInjector
 
     private bool OthersAreQuorum(SimNode node) => _world.Group.IsQuorum(n => n != node);
 
-    // An operator wants other members or votes, at some node. Where a change is under way already he is refused.
+    // Simulates an operator who requests a membership change at the given node. The request is rejected if another change is in
+    // progress.
     private void Order(SimNode node)
     {
         if (node.IsUp)
@@ -365,7 +376,7 @@ internal sealed class FaultInjector
         var place = _random.Pick(taken);
         switch (_random.Next(4))
         {
-            case 0: // the master moves
+            case 0: // Swap the votes of two members, which can move the master role.
                 var other = _random.Pick(taken);
                 (votes[place], votes[other]) = (votes[other], votes[place]);
                 break;

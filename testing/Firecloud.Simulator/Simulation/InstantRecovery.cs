@@ -2,10 +2,12 @@ using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>For scripts: a node has its memory again, without a message.</summary>
+/// <summary>Restores a node's state directly from other nodes without sending messages. Used by scripted schedules.</summary>
 internal static class InstantRecovery
 {
-    /// <summary>Section 7 in one instant: what an exchange of messages with these members would end with.</summary>
+    /// <summary>
+    /// Puts the node into the state that the recovery protocol would produce with the given members as sources.
+    /// </summary>
     public static void Run(SimNode node, IReadOnlyList<SimNode> others, IEnumerable<Key> keys, Rules rules)
     {
         var life = others.Max(n => n.Store.Lives[node.Id]) + 1;

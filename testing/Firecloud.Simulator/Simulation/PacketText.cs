@@ -1,4 +1,4 @@
-// PacketText.cs - messages as one line each, for the log of a run that is replayed.
+// Formats each protocol message as one line for the event log of a replayed simulation run.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
@@ -9,20 +9,20 @@ internal static class PacketText
         message switch
         {
             ReplicaRequest m => string.Join("; ", m.Items.Select(Item)),
-            ReplicaAnswer m => $"[lives {m.Lives}] " + string.Join("; ", m.Items.Select(Item)),
+            ReplicaAnswer m => $"[crash vector {m.Lives}] " + string.Join("; ", m.Items.Select(Item)),
             RequestBatch m => $"batch {m.Serial} of {m.Gateway:x}: " + string.Join("; ", m.Requests.Select(Text)),
             ReplyBatch m => string.Join("; ", m.Replies.Select(Text)),
             AnnouncementBatch m => "announces "
                 + string.Join("; ", m.Announcements.Select(a => $"shard {a.Shard} {a.Ballot} {a.Chosen}")),
             ScanAnswer m => $"page {m.After} to {m.UpTo}: {string.Join("; ", m.Entries.Select(e => $"{e.Key}@{e.Version}"))}",
-            ConfigurationNews m => $"news: {m.Record.Configuration}, revision {m.Record.Revision}",
+            ConfigurationNews m => $"configuration update: {m.Record.Configuration}, revision {m.Record.Revision}",
             _ => message.ToString() ?? "",
         };
 
     public static string Text(Record? r) =>
         r is not { Held: true }
             ? "nothing"
-            : $"{r.Version}={Value(r.Value)} by {string.Join('+', r.Writers.Select(w => w.Id))} forgot {r.Forgotten}";
+            : $"{r.Version}={Value(r.Value)} by {string.Join('+', r.Writers.Select(w => w.Id))} dedup watermark {r.Forgotten}";
 
     public static string Value(byte[]? value) => value is null ? "-" : System.Text.Encoding.ASCII.GetString(value);
 
@@ -30,8 +30,8 @@ internal static class PacketText
         o.Kind switch
         {
             OperationKind.Get => "get",
-            OperationKind.Put => $"put {Value(o.Value)}{(o.ReturnsOld ? " for the old" : "")}",
-            OperationKind.Delete => $"delete{(o.ReturnsOld ? " for the old" : "")}",
+            OperationKind.Put => $"put {Value(o.Value)}{(o.ReturnsOld ? " returning the previous value" : "")}",
+            OperationKind.Delete => $"delete{(o.ReturnsOld ? " returning the previous value" : "")}",
             OperationKind.CompareAndSet => $"set {Value(o.Expected)} to {Value(o.Value)}",
             OperationKind.CompareVersionAndSet => $"set at {o.ExpectedVersion} to {Value(o.Value)}",
             OperationKind.Update => $"{o.Update!.Change} {Value(o.Value)} if {o.Update.If}",
@@ -46,15 +46,15 @@ internal static class PacketText
     private static string Item(ReplicaAnswerItem i) =>
         i.Verdict switch
         {
-            ReplicaVerdict.Refused => $"refused #{i.Round} promised {i.Promised}",
-            ReplicaVerdict.Held => $"#{i.Round} {(i.Stored.Heard ? "heard of" : "holds")} {Text(i.Stored.Record)}",
+            ReplicaVerdict.Refused => $"rejected #{i.Round} promised {i.Promised}",
+            ReplicaVerdict.Held => $"#{i.Round} {(i.Stored.Heard ? "unaccepted" : "accepted")} {Text(i.Stored.Record)}",
             _ => $"{i.Verdict} #{i.Round}",
         };
 
     private static string Text(Request r) =>
-        $"{r.Id} attempt {r.Attempt} {r.Key} {Text(r.Operation)} named {r.Named} floor {r.Floor} {r.Mode}";
+        $"{r.Id} attempt {r.Attempt} {r.Key} {Text(r.Operation)} ballot {r.Named} floor {r.Floor} {r.Mode}";
 
     private static string Text(Reply r) =>
         $"{r.Id} attempt {r.Attempt} {r.Status} {r.Ballot} chosen {r.Chosen}"
-        + (r.Status == ReplyStatus.Done ? $" {r.Outcome} {Value(r.Value)} visible {r.Visible} kept {r.Kept}" : "");
+        + (r.Status == ReplyStatus.Done ? $" {r.Outcome} {Value(r.Value)} visible {r.Visible} recorded {r.Kept}" : "");
 }

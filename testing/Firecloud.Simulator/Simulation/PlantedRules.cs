@@ -1,4 +1,5 @@
-// PlantedRules.cs - the protocol's rules with one of them left out; Traps.cs gives each its name.
+// The mutants of the protocol. Each class disables one safety rule, so that tests can verify that the simulator detects the
+// resulting violation. Mutant.All registers the mutants by name.
 using System.Numerics;
 using Firecloud.Protocol;
 
@@ -41,7 +42,8 @@ internal static class PlantedRules
         public override bool IsQuorum(Votes votes, uint members) => 2 * BitOperations.PopCount(members) >= votes.Members;
     }
 
-    // As if answers were told apart by the link that they came over, and a repeated one came over another.
+    // Simulates a coordinator that identifies a response by the link it arrived on, so that a duplicate over a different link
+    // counts as a second vote.
     internal sealed class RepeatedAnswersCount : Rules
     {
         private readonly HashSet<ReplicaAnswer> _seen = new(ReferenceEqualityComparer.Instance);
@@ -76,7 +78,10 @@ internal static class PlantedRules
         public override bool IsBelow(Ballot ballot, in RecordFacts own) => false;
     }
 
-    /// <summary>Of the rules of heardabove only that of the owner is left.</summary>
+    /// <summary>
+    /// Allows an unaccepted record above the promised ballot, and keeps only the redundant check in which the owner steps down
+    /// when it sees a higher version.
+    /// </summary>
     internal sealed class OnlyOwnersYield : Rules
     {
         public override bool HearingPromises => false;
@@ -84,7 +89,10 @@ internal static class PlantedRules
         public override bool IsBelow(Ballot ballot, in RecordFacts own) => false;
     }
 
-    /// <summary>Of the rules of heardabove only that of the replica is left.</summary>
+    /// <summary>
+    /// Allows an unaccepted record above the promised ballot, and keeps only the redundant check in which the replica rejects an
+    /// Accept below its record's ballot.
+    /// </summary>
     internal sealed class OnlyReplicasRefuse : Rules
     {
         public override bool HearingPromises => false;
@@ -169,7 +177,8 @@ internal static class PlantedRules
     {
         private readonly HashSet<(GatewayPeer, ulong)> _seen = [];
 
-        // Out of order, but never twice: repeating is another mistake, found at once.
+        // This mutant accepts reordered batches but still rejects duplicates, because executing duplicates is a different bug
+        // that would be detected first.
         public override bool InOrder(GatewayPeer gateway, ulong serial) => _seen.Add((gateway, serial));
     }
 
@@ -230,7 +239,7 @@ internal static class PlantedRules
         public override bool TakesNo(Reply reply, int attempts) => true;
     }
 
-    // The gateway believes the "no" of its newest attempt, as it would if that were written.
+    // The gateway trusts the failed condition of its latest attempt, as it would if the failure had been recorded.
     internal sealed class RetriesWriteNoNo : Rules
     {
         public override bool WritesNo(bool fresh) => false;

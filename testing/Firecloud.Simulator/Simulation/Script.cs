@@ -1,15 +1,15 @@
-// Script.cs - a directed schedule: the real nodes, but every packet waits until the script delivers or loses it, and the script
-// says which coordinator runs what. For what random schedules hit too rarely; the model's scripts in the product's code.
+// Runs a scripted schedule on the real protocol classes. Every packet is held until the script delivers or drops it, and the
+// script chooses the coordinator of each request. Scripts reproduce schedules that random simulation finds too rarely.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
 internal sealed class Script
 {
-    /// <summary>The place that replies to the script come to.</summary>
+    /// <summary>The network endpoint that receives the responses to the script's requests.</summary>
     public const int Client = 4;
 
-    /// <summary>How wrong clocks may be, in milliseconds; every node's is right until the script sets it.</summary>
+    /// <summary>The maximum clock error, in milliseconds. Each node's clock is exact until the script changes it.</summary>
     public const int ClockSkew = 1000;
     private const ulong ClientNumber = 0xC11E47;
 
@@ -36,37 +36,44 @@ internal sealed class Script
 
     public Simulation World { get; }
 
-    /// <summary>What was asked, delivered and told, as lines.</summary>
+    /// <summary>Gets the log of submitted requests and delivered packets, one line per event.</summary>
     public List<string> Log { get; } = [];
 
-    /// <summary>The newest version that the script's gateway was told to be chosen.</summary>
+    /// <summary>Gets the highest version that a response has reported to the script as chosen.</summary>
     public EntryVersion Floor { get; private set; }
 
-    /// <summary>The ballot in the newest reply.</summary>
+    /// <summary>Gets the ballot in the most recent response that the script received.</summary>
     public Ballot LastBallot { get; private set; }
 
     public Store At(int node) => new(World.Nodes[node]);
 
-    /// <summary>Attempt 1, under the ballot that the coordinator holds or takes now.</summary>
+    /// <summary>
+    /// Sends the first attempt of an operation to a coordinator, which executes it under its current ballot or acquires a new
+    /// ballot.
+    /// </summary>
     public Asked Call(int node, Operation operation, int key = 0) => Ask(node, operation, key, RequestMode.MustOwn);
 
-    /// <summary>A get that the coordinator answers from a Read at a quorum.</summary>
+    /// <summary>Sends a get that the coordinator serves with a quorum read.</summary>
     public Asked Read(int node, int key = 0) => Ask(node, Operation.Get, key, RequestMode.Any);
 
-    /// <summary>Attempt 1 under a ballot and a floor of the script's choice.</summary>
+    /// <summary>Sends the first attempt of an operation with an explicit ballot and floor.</summary>
     public Asked CallNaming(int node, Operation operation, Ballot named, EntryVersion floor, int key = 0) =>
         Ask(node, operation, key, RequestMode.MustOwn, named, floor);
 
-    /// <summary>A call whose attempt 1 is on its way for a long time; <see cref="Arrives"/> ends that.</summary>
+    /// <summary>
+    /// Starts an operation whose first attempt is delayed in the network. Call <see cref="Arrives"/> to deliver an attempt.
+    /// </summary>
     public Asked CallLate(Operation operation, int key = 0) => New(Client, operation, key);
 
-    /// <summary>An attempt arrives at a coordinator.</summary>
-    /// <param name="asked">The call.</param>
-    /// <param name="node">The coordinator.</param>
-    /// <param name="attempt">From 1.</param>
-    /// <param name="named">The ballot that attempt 1 names.</param>
-    /// <param name="order">The place in its gateway's order; the next one where null.</param>
-    /// <param name="gateway">Another gateway that passed it on; the script's own where null.</param>
+    /// <summary>Delivers one attempt of an operation to a coordinator.</summary>
+    /// <param name="asked">The operation to which the attempt belongs.</param>
+    /// <param name="node">The index of the node whose coordinator receives the attempt.</param>
+    /// <param name="attempt">The one-based attempt number.</param>
+    /// <param name="named">The ballot that the operation's first attempt specifies.</param>
+    /// <param name="order">The sequence number of the gateway's request batch, or null to use the next number.</param>
+    /// <param name="gateway">
+    /// The ID of a gateway that forwarded the attempt, or null if the script's gateway sends it directly.
+    /// </param>
     public void Arrives(Asked asked, int node, int attempt, Ballot named, ulong? order = null, ulong? gateway = null)
     {
         var mode = RequestMode.MustOwn | (gateway is null ? RequestMode.Any : RequestMode.Strictly);
@@ -75,7 +82,10 @@ internal sealed class Script
         Send(asked, request, node, order, gateway);
     }
 
-    /// <summary>The place in the gateway's order that its next batch would have; that one is given away.</summary>
+    /// <summary>
+    /// Reserves and returns the next batch sequence number of the script's gateway, so that a request can be delivered out of
+    /// order later.
+    /// </summary>
     public ulong NextOrder() => ++_serial;
 
     public void Deliver(Func<Packet, bool> which)
@@ -89,10 +99,10 @@ internal sealed class Script
             _net.RemoveAt(i);
             Deliver(packet);
         }
-        throw new InvalidOperationException("The script's world does not come to rest.");
+        throw new InvalidOperationException("The script delivered 1000 packets without becoming idle. The nodes may be in a message loop.");
     }
 
-    /// <summary>The first such packet comes, and comes again.</summary>
+    /// <summary>Delivers the first matching packet twice.</summary>
     public void DeliverTwice(Func<Packet, bool> which)
     {
         var packet = Take(which);
@@ -100,7 +110,10 @@ internal sealed class Script
         Deliver(packet);
     }
 
-    /// <summary>The ballot that a coordinator holds: it names it to an attempt 1 that names none.</summary>
+    /// <summary>
+    /// Returns a coordinator's current ballot. The method sends a first attempt without a ballot, which the coordinator rejects
+    /// with its own ballot.
+    /// </summary>
     public Ballot BallotOf(int node)
     {
         var id = new RequestId(ClientNumber, ulong.MaxValue);
@@ -122,7 +135,9 @@ internal sealed class Script
     private void Deliver(int node, RequestBatch batch) =>
         World.Nodes[node].Deliver(Client, batch, World.Nodes[node].Configuration.Epoch);
 
-    /// <summary>The first such packet waits in the script's hand.</summary>
+    /// <summary>
+    /// Removes the first matching packet from the network and returns it, so that the script can deliver it later.
+    /// </summary>
     public Packet Take(Func<Packet, bool> which)
     {
         var packet = _net.First(which);
@@ -139,7 +154,9 @@ internal sealed class Script
 
     public void Lose(Func<Packet, bool> which) => _net.RemoveAll(p => which(p));
 
-    /// <summary>What was written, and by which answers it was seen; ends the script.</summary>
+    /// <summary>
+    /// Checks the recorded history for linearizability and returns the result. Call this method at the end of the script.
+    /// </summary>
     public SimResult Result() => SimResult.Of(World, _asked);
 
     private Asked Ask(
@@ -174,7 +191,7 @@ internal sealed class Script
         Deliver(p => p.To == Client);
     }
 
-    // As the gateway does it, without its retries.
+    // Handles a response as a real gateway does, except that timed-out attempts are not retried.
     private void OnReply(Reply reply)
     {
         LastBallot = reply.Ballot;
@@ -205,25 +222,28 @@ internal sealed class Script
         };
     }
 
-    /// <summary>What one node is doing, for scripts.</summary>
+    /// <summary>Gives a script access to one simulated node.</summary>
     internal readonly record struct Store(SimNode Node)
     {
         public Ballot Promised => Node.Store.GetPromised(0);
 
-        /// <summary>The coordinator learns of a ballot, so that its own will be higher.</summary>
+        /// <summary>Makes the node's coordinator observe a ballot, so that the next ballot it acquires is higher.</summary>
         public void Saw(Ballot ballot) => Node.Coordinator!.Proposer.Saw(0, ballot);
 
-        /// <summary>Its clock is wrong by so many milliseconds from now on.</summary>
+        /// <summary>Sets the error of the node's wall clock, in milliseconds.</summary>
         public void SetClock(long error) => Node.ClockError = error;
 
-        /// <summary>Its replica adopts a configuration; its coordinator does, too, unless it forgets to.</summary>
+        /// <summary>
+        /// Installs a configuration on the node's replica. The coordinator also installs it, unless
+        /// <paramref name="keepsCoordinator"/> is true.
+        /// </summary>
         public void Adopt(ConfigurationRecord record, bool keepsCoordinator)
         {
             Node.KeepsCoordinator = keepsCoordinator;
             Node.Learn(record);
         }
 
-        /// <summary>It loses its memory, starts again and begins to recover.</summary>
+        /// <summary>Erases the node's state and restarts the node, which then starts the recovery protocol.</summary>
         public void LoseMemory()
         {
             Node.LoseMemory();
@@ -231,7 +251,7 @@ internal sealed class Script
             Node.Start();
         }
 
-        /// <summary>It loses its memory and takes it over from these.</summary>
+        /// <summary>Erases the node's state and restores it immediately from the given nodes, without sending messages.</summary>
         public void Forget(params SimNode[] from)
         {
             Node.LoseMemory();

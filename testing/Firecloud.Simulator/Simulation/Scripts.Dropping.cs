@@ -1,21 +1,22 @@
-// Scripts.Dropping.cs - directed schedules, third part: memory that is lost and tombstones that are dropped.
+// Scripted schedules that involve state loss and tombstone purging.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
 internal static partial class Scripts
 {
-    // As Amnesia, but node 1 recovers by messages, and the others do not note its new life.
+    // Node 1 promises a ballot, loses its state and recovers through the recovery protocol. If the other nodes do not register
+    // its new incarnation, the forgotten promise still counts towards a quorum.
     private static void LifeNotNoted(Script s)
     {
         s.Call(3, Exchange(101));
         s.DeliverAll();
         s.At(2).Saw(s.At(0).Promised);
-        s.Call(2, Exchange(202)); // node 2 looks up: only node 1 hears it
+        s.Call(2, Exchange(202)); // Node 2 sends a Prepare that only node 1 receives.
         s.Deliver(p => (p.Asks(ReplicaAsk.Lookup) && p.To == 1) || (p.Answers() && p.From == 1));
         s.At(1).LoseMemory();
         s.Deliver(Packets.Recovers);
-        s.Call(3, Exchange(303)); // the old owner writes on 1, 2, 3
+        s.Call(3, Exchange(303)); // The old owner writes to nodes 1, 2 and 3.
         s.Deliver(p => (p.Asks(ReplicaAsk.Accept) && p.From == 3 && p.To != 0) || (p.Answers() && p.To == 3) || p.To == 4);
         s.Deliver(p => p.Between(0, 2) && (p.Asks(ReplicaAsk.Lookup) || p.Answers()));
         s.Deliver(p => p.Between(0, 1, 2) && (p.Asks(ReplicaAsk.Accept) || p.Answers()));
@@ -24,7 +25,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // A tombstone is dropped; node 1 loses its memory and recovers; then the put before the tombstone comes to it.
+    // A tombstone is purged, and node 1 then loses its state and recovers. A delayed Accept for the put that preceded the delete
+    // then reaches node 1.
     private static void LatePutAfterRecovery(Script s)
     {
         s.Call(3, Put(101));
@@ -40,7 +42,8 @@ internal static partial class Scripts
         s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
     }
 
-    // The same without a loss of memory: what was dropped must be remembered.
+    // A delayed Accept for a put reaches node 1 after the key's tombstone was purged. The purge watermark must cause node 1 to
+    // reject the put.
     private static void LatePutAfterDrop(Script s)
     {
         s.Call(3, Put(101));
@@ -54,7 +57,7 @@ internal static partial class Scripts
         s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
     }
 
-    // A Read's repair of node 1 comes after the tombstone was dropped.
+    // A delayed read repair reaches node 1 after the key's tombstone was purged.
     private static void LateRepair(Script s)
     {
         s.Call(3, Put(101));
@@ -71,7 +74,8 @@ internal static partial class Scripts
         s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
     }
 
-    // Two writes of one key are refused as too old, because a later tombstone of another key was dropped; the newer one first.
+    // Replicas reject two writes to one key because a later tombstone of another key raised the purge watermark. The newer write
+    // is rejected first.
     private static void TwoTooOld(Script s)
     {
         s.Call(3, Put(101));
@@ -89,7 +93,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The same where all but node 1 have taken both: it is asked again and again, and may not take them.
+    // Two writes to one key are chosen without node 1. Node 1 must then reject both delayed Accept requests, because a later
+    // tombstone of another key raised its purge watermark.
     private static void TwoTooOldThatAreDecided(Script s)
     {
         s.Call(3, Put(101));
@@ -107,10 +112,10 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Attempt 1 was sent under a ballot that its coordinator has lost since; it holds another one now.
+    // A delayed first attempt arrives after its coordinator has replaced the ballot that the attempt specifies.
     private static void AttemptUnderAnotherBallot(Script s)
     {
-        s.Call(3, Exchange(101)); // a blind put would leave the second attempt unknown
+        s.Call(3, Exchange(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
         s.DeliverAll();
         var ballot = s.At(3).Promised;
         var put = s.CallLate(Put(202));

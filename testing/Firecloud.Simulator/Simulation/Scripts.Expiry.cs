@@ -1,11 +1,11 @@
-// Scripts.Expiry.cs - directed schedules, fourth part: values that expire, and clocks that differ.
+// Scripted schedules that involve expiring values and clock skew.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
 internal static partial class Scripts
 {
-    // Node 1's clock is far ahead; what it reports as expired has hours to live.
+    // Node 1 reports a value as expired long before its expiration time, as if the node's clock were far ahead.
     private static void ReportOfAFastClock(Script s)
     {
         s.Call(3, PutUntil(101, 5 * Script.ClockSkew));
@@ -16,8 +16,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The second attempt of a compare-and-set is told no, as there is a value; that expires, and the third attempt asks what was
-    // there.
+    // The second attempt of a compare-and-set fails because a value exists. That value then expires, and the third attempt must
+    // not report the failure with an absent value.
     private static void NoBeforeAnExpiry(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
@@ -28,13 +28,16 @@ internal static partial class Scripts
         s.Lose(_ => true);
         s.At(3).SetClock(Script.ClockSkew);
         s.Call(3, Operation.Get);
-        s.Deliver(p => p.To != 0); // or the tombstone were dropped, and with it the trace of the swap
+        // Exclude node 0, because otherwise the tombstone would be purged together with the deduplication entry of the
+        // compare-and-set.
+        s.Deliver(p => p.To != 0);
         s.Lose(_ => true);
         s.Arrives(swap, 3, attempt: 3, s.At(3).Promised);
         s.DeliverAll();
     }
 
-    // Node 3 tells that the value has expired. Node 2 owns after it, and by its clock the value still lives.
+    // Node 3 reports that a value has expired. Node 2 then becomes the owner, and by its slower clock the value has not expired
+    // yet.
     private static void OwnerWithASlowClockFollows(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
@@ -48,7 +51,7 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // By node 0's clock the value has expired, by the owner's it has not.
+    // The value has expired according to the clock of the reading node 0, but not according to the owner's clock.
     private static void ReaderWithAFastClock(Script s)
     {
         s.Call(3, PutUntil(101, Script.ClockSkew / 2));
@@ -60,7 +63,7 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The owner's clock is set forward, then one that is ahead owns the key.
+    // The owner's wall clock jumps forward during a lease, and then a node whose clock is also ahead becomes the owner.
     private static void LeaseAndAFastClock(Script s)
     {
         var lease = Exchange(101) with { ExpiresAt = Script.ClockSkew / 2, ExpiresFromNow = true, IsLease = true };
@@ -75,7 +78,7 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // In so many milliseconds, by the true time.
+    // Creates a put whose value expires the given number of milliseconds after the start of the simulation.
     private static Operation PutUntil(int value, long afterMs) =>
         Exchange(value) with
         {

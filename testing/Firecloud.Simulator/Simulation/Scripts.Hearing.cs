@@ -1,12 +1,12 @@
-// Scripts.Hearing.cs - directed schedules, fourth part: records that were heard of, and answers that do not count.
+// Scripted schedules that involve unaccepted records (copied by recovery or repair) and responses from stale incarnations.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
 internal static partial class Scripts
 {
-    // Node 2 hears of a later owner's write in an exchange. If it promised nothing by that, the older owner's write below is told
-    // to be done, and vanishes when the heard record is found again.
+    // Node 2 copies a newer owner's write through anti-entropy. If node 2 does not raise its promised ballot, it acknowledges the
+    // old owner's put, which is then lost when the copied record is read.
     private static void HeardInAnExchange(Script s)
     {
         OwnAtZero(s);
@@ -15,7 +15,8 @@ internal static partial class Scripts
         WriteAtTheOldOwner(s, Put(303));
     }
 
-    // The same with an increment: it is told to be done, and a later one is told the same number.
+    // Node 2 copies a newer owner's write through anti-entropy before the old owner increments the key. If node 2 does not raise
+    // its promised ballot, the acknowledged increment is lost.
     private static void HeardBeforeAnIncrement(Script s)
     {
         OwnAtZero(s);
@@ -24,8 +25,8 @@ internal static partial class Scripts
         WriteAtTheOldOwner(s, Operation.Increment(1));
     }
 
-    // The same without any exchange: node 2 recovers, and is told node 3's promises before that write and node 3's records after
-    // it.
+    // Node 2 copies a newer owner's write during recovery. It receives node 3's promised ballots before that write, and node 3's
+    // records after it.
     private static void HeardInARecovery(Script s)
     {
         OwnAtZero(s);
@@ -38,8 +39,8 @@ internal static partial class Scripts
         WriteAtTheOldOwner(s, Put(303));
     }
 
-    // Node 2 answers a Lookup with a value, loses its memory, takes the tombstone over, and all drop it. The two that count then
-    // know of nothing: the value must not be told, let alone be written again.
+    // Node 2 responds to a Prepare with a value, loses its state and recovers the key's tombstone, which all nodes then purge.
+    // The other two responses contain no record. The value in node 2's stale response must be neither returned nor rewritten.
     private static void ValueOfAnOutdatedAnswer(Script s)
     {
         s.Call(0, Put(101));
@@ -47,7 +48,7 @@ internal static partial class Scripts
         s.Lose(_ => true);
         s.Call(0, Operation.Delete());
         s.Deliver(p => (p.Asks(ReplicaAsk.Accept) && p.To is 0 or 1) || p.Answers() || p.To == Script.Client);
-        s.Call(1, Operation.Get); // a later ballot: only node 2 hears it so far
+        s.Call(1, Operation.Get); // Node 1 sends a Prepare with a higher ballot, which at first only node 2 receives.
         s.Deliver(p => p.Asks(ReplicaAsk.Lookup) && p.To == 2);
         s.Deliver(p => p.Answers() && p.To == 1);
         s.At(2).LoseMemory();
@@ -81,7 +82,7 @@ internal static partial class Scripts
         s.Lose(_ => true);
     }
 
-    // At the quorum {0, 2}; then a get at node 1, which hears {0, 1, 2}: node 3 is out of reach of them.
+    // The old owner writes to the quorum {0, 2}. Node 1 then reads from nodes 0, 1 and 2 while node 3 is unreachable.
     private static void WriteAtTheOldOwner(Script s, Operation write)
     {
         foreach (var operation in (Operation[])[Operation.Get, write, Operation.Get])

@@ -1,4 +1,4 @@
-// Scripts.Requests.cs - directed schedules, second part: writes in flight, and attempts that come late, twice or another way.
+// Scripted schedules that involve in-flight writes and attempts that are delayed, duplicated or forwarded.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
@@ -7,7 +7,8 @@ internal static partial class Scripts
 {
     private const ulong AnotherGateway = 0xA07;
 
-    // A get sees a write that only its owner has; then the owner is gone, and with it the write.
+    // A get arrives while only the owner's replica stores the latest write. Another node then takes over the shard, and that
+    // write is lost.
     private static void GetOfAWriteInFlight(Script s)
     {
         s.Call(3, Exchange(101));
@@ -21,7 +22,7 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Put and compare-and-set are on one replica only. The second attempt of the latter does not see them and is told no; the
+    // A put and a compare-and-set reach only one replica. The retry of the compare-and-set does not see them and fails, but the
     // next owner does see them.
     private static void NoThatIsWrittenNowhere(Script s)
     {
@@ -41,7 +42,7 @@ internal static partial class Scripts
         s.Deliver(p => p.Between(1, 2, 3) || p.To == 4);
     }
 
-    // Node 3's own answer comes again, over another link.
+    // The response of node 3's local replica is delivered twice, as if the duplicate had arrived over another link.
     private static void AnswerThatComesTwice(Script s)
     {
         s.Call(3, Exchange(101));
@@ -54,7 +55,7 @@ internal static partial class Scripts
         TakeOver(s, 2, by: Operation.Get, at: [0, 1, 2]);
     }
 
-    // The same packet again, when the request's trace has fallen off the list.
+    // A duplicate request arrives after its entry has been evicted from the key's deduplication list.
     private static void RequestThatComesTwice(Script s)
     {
         s.Call(3, Put(101));
@@ -71,10 +72,10 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Attempt 1 was sent before attempt 2 and comes after it.
+    // The first attempt of a put is delayed and arrives after the retry.
     private static void RequestOvertaken(Script s)
     {
-        s.Call(3, Exchange(101)); // a blind put would leave the second attempt unknown
+        s.Call(3, Exchange(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
         s.DeliverAll();
         var ballot = s.At(3).Promised;
         var put = s.CallLate(Put(202));
@@ -88,7 +89,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The same, after so many other gateways that the order of this one is forgotten.
+    // The first attempt of a put arrives after the retry, and after so many other gateways have connected that the coordinator
+    // has evicted this gateway's sequence number.
     private static void RequestOvertakenAndForgotten(Script s)
     {
         s.Call(3, Exchange(101));
@@ -109,10 +111,11 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Attempt 1 is passed on by another node, so that its order says nothing, and comes after attempt 2.
+    // The first attempt arrives after the retry. Different nodes forward the two attempts, so their sequence numbers do not
+    // reveal the reordering.
     private static void RequestPassedOn(Script s)
     {
-        s.Call(3, Exchange(101)); // a blind put would leave the second attempt unknown
+        s.Call(3, Exchange(101)); // Avoid a blind put here, because it would make the result of the retry unknown.
         s.DeliverAll();
         var ballot = s.At(3).Promised;
         var put = s.CallLate(Put(202));
@@ -125,7 +128,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Attempt 1 is on its way to node 3, which has taken a ballot that nobody has heard of; attempt 2 runs under a lower one.
+    // The first attempt is in transit to node 3, which has acquired a ballot that no replica has seen. The retry goes to node 1,
+    // whose next ballot is lower.
     private static void RetryUnderALowerBallot(Script s)
     {
         s.Call(3, Operation.Get, key: 1);
@@ -143,7 +147,7 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // As many writes as a record remembers, and one more.
+    // Performs enough writes to evict all earlier entries from the key's deduplication list.
     private static void WritesOfOthers(Script s)
     {
         for (var i = 0; i <= Record.WritersKept; i++)

@@ -1,5 +1,5 @@
-// Scripts.cs - directed schedules for traps that random ones find late or never. Each is linearizable under the protocol and not
-// under its trap.
+// Scripted schedules for mutants that random simulation detects rarely or never. Each schedule produces a linearizable history
+// with the unmodified protocol and a violation with its mutant.
 using System.Text;
 using Firecloud.Protocol;
 
@@ -7,7 +7,10 @@ namespace Firecloud.Simulator.Simulation;
 
 internal static partial class Scripts
 {
-    /// <summary>By name: the trap that they show, and what tells them apart where there are several.</summary>
+    /// <summary>
+    /// Gets the scripts by name. A script's name is the name of the mutant that it detects, followed by a comma and a variant if
+    /// the mutant has several scripts.
+    /// </summary>
     public static IReadOnlyDictionary<string, Action<Script>> ByName { get; } =
         new Dictionary<string, Action<Script>>
         {
@@ -43,7 +46,7 @@ internal static partial class Scripts
             ["readerexpires"] = ReaderWithAFastClock,
         };
 
-    /// <summary>The trap that a script shows.</summary>
+    /// <summary>Returns the name of the mutant that a script detects.</summary>
     public static string TrapOf(string name) => name.Split(',')[0];
 
     public static SimResult Play(string name, Rules rules)
@@ -53,47 +56,48 @@ internal static partial class Scripts
         return script.Result() with { Why = string.Join('\n', script.Log) };
     }
 
-    // Node 1's promise to node 2 is forgotten before the master's answer completes the quorum.
+    // Node 1 promises node 2's ballot and then loses its state, before the master's response completes the quorum for node 2.
     private static void Amnesia(Script s)
     {
-        s.Call(3, Exchange(101)); // node 3 owns, 101 is everywhere
+        s.Call(3, Exchange(101)); // Node 3 becomes the owner, and all replicas store 101.
         s.DeliverAll();
         s.At(2).Saw(s.At(0).Promised);
-        s.Call(2, Exchange(202)); // node 2 looks up: only node 1 hears it
+        s.Call(2, Exchange(202)); // Node 2 sends a Prepare that only node 1 receives.
         s.Deliver(p => (p.Asks(ReplicaAsk.Lookup) && p.To == 1) || (p.Answers() && p.From == 1));
         s.At(1).Forget(s.World.Nodes[0], s.World.Nodes[2], s.World.Nodes[3]);
-        s.Call(3, Exchange(303)); // the old owner writes on 1, 2, 3
+        s.Call(3, Exchange(303)); // The old owner writes to nodes 1, 2 and 3.
         s.Deliver(p => (p.Asks(ReplicaAsk.Accept) && p.From == 3 && p.To != 0) || (p.Answers() && p.To == 3) || p.To == 4);
-        s.Deliver(p => p.Between(0, 2) && (p.Asks(ReplicaAsk.Lookup) || p.Answers())); // now the master hears the Lookup
+        // The master now receives node 2's Prepare.
+        s.Deliver(p => p.Between(0, 2) && (p.Asks(ReplicaAsk.Lookup) || p.Answers()));
         s.Deliver(p => p.Between(0, 1, 2) && (p.Asks(ReplicaAsk.Accept) || p.Answers()));
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
     }
 
-    // The master alone holds an unfinished write that a newer owner's Lookup (nodes 1, 2, 3) did not see. Node 1 forgets and
-    // takes it over from the master: now a quorum has it, and yet it is not chosen.
+    // Only the master stores an unfinished write, which a newer owner's Prepare at nodes 1, 2 and 3 did not see. Node 1 loses its
+    // state and recovers that write from the master. A quorum now stores the write, although the write is not chosen.
     private static void HeardInRecovery(Script s)
     {
         s.Call(3, Exchange(101));
         s.DeliverAll();
         s.At(2).Saw(s.At(0).Promised);
-        s.Call(3, Put(202)); // reaches the master only
+        s.Call(3, Put(202)); // This put reaches only the master.
         s.Deliver(p => p.Asks(ReplicaAsk.Accept) && p.To == 0);
         s.Lose(p => p.Asks(ReplicaAsk.Accept) || p.Answers());
-        s.Call(2, Exchange(303)); // a newer owner looks up at 1, 2, 3
+        s.Call(2, Exchange(303)); // A newer owner sends a Prepare to nodes 1, 2 and 3.
         s.Deliver(p => (p.Asks(ReplicaAsk.Lookup) && p.To != 0) || p.Answers());
         s.At(1).Forget(s.World.Nodes[0], s.World.Nodes[2]);
-        s.Read(0); // hears nodes 0 and 1
+        s.Read(0); // This read receives responses from nodes 0 and 1.
         s.Deliver(p => (p.Asks(ReplicaAsk.Read) && p.To < 2) || (p.Answers() && p.To == 0) || p.To == 4);
-        s.Deliver(p => p.Asks(ReplicaAsk.Accept) || p.Answers()); // the newer owner's write is chosen
+        s.Deliver(p => p.Asks(ReplicaAsk.Accept) || p.Answers()); // The newer owner's write is chosen.
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();
     }
 
-    // Node 3's write is at a quorum, which it has not heard of; then node 2 takes over and writes. A get that comes to node 3
-    // after that joins node 3's write.
+    // A quorum accepts node 3's write, but the acknowledgements are delayed. Node 2 then takes over and writes a newer value. A
+    // later get at node 3 must not return node 3's write without a new Confirm.
     private static void GetAtADeposedOwner(Script s)
     {
         s.Call(3, Exchange(101));
@@ -110,13 +114,14 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // The Confirm was answered before node 2 took over; a get that comes after its write joins it.
+    // The replicas acknowledge node 3's Confirm before node 2 takes over. A get that starts after node 2's write must not reuse
+    // that Confirm.
     private static void GetJoinsAnOldConfirm(Script s)
     {
         s.Call(3, Exchange(101));
         s.DeliverAll();
         s.Call(3, Operation.Get);
-        s.Deliver(p => p.Asks(ReplicaAsk.Confirm)); // the answers are under way
+        s.Deliver(p => p.Asks(ReplicaAsk.Confirm)); // The acknowledgements stay in transit.
         s.At(2).Saw(s.At(0).Promised);
         s.Call(2, Put(202));
         s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
@@ -124,8 +129,9 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // An increment runs under a ballot below that of its gateway's floor, which another key of the shard has raised. Its trace
-    // falls off the list with a version below the floor, so that the second attempt believes that it was never there.
+    // An increment specifies a ballot below its gateway's floor, which a write to another key has raised. If the increment runs
+    // under that ballot, its deduplication entry is evicted with a version below the floor, and the retry wrongly concludes that
+    // it was never applied.
     private static void AttemptBelowItsFloor(Script s)
     {
         s.Call(3, Put(101));
@@ -136,7 +142,7 @@ internal static partial class Scripts
         s.Deliver(p => p.Between(0, 1, 2) || p.To == 4);
         s.Lose(_ => true);
         var increment = s.CallNaming(3, Operation.Increment(1), ballot, s.Floor);
-        s.Deliver(p => p.Between(3)); // reaches node 3's own replica only
+        s.Deliver(p => p.Between(3)); // The increment reaches only node 3's local replica.
         s.Lose(_ => true);
         s.At(1).Saw(s.At(0).Promised);
         for (var i = 1; i <= 4; i++)
@@ -150,7 +156,8 @@ internal static partial class Scripts
         s.DeliverAll();
     }
 
-    // Node 2 looked up at {0, 2}, a quorum of the first configuration; {1, 3} is one of the third and knows nothing of it.
+    // Node 2 completes a Prepare at {0, 2}, which is a quorum in epoch 1. In epoch 3, {1, 3} is a quorum that has not seen node
+    // 2's ballot.
     private static void BallotKept(Script s)
     {
         s.Call(3, Exchange(101));
@@ -166,9 +173,10 @@ internal static partial class Scripts
         s.Call(3, Exchange(404));
         s.Deliver(p => p.Between(1, 3) || p.To == 4);
         s.Lose(_ => true);
-        s.World.Nodes[2].Coordinator!.OnTick(1_000_000); // asks again where an answer is overdue
+        // Advance time so that node 2 retransmits its pending requests.
+        s.World.Nodes[2].Coordinator!.OnTick(1_000_000);
         s.World.Nodes[2].Flush();
-        s.Deliver(p => p.Between(0, 2) || p.To == 4); // the other quorum of the first configuration
+        s.Deliver(p => p.Between(0, 2) || p.To == 4); // Nodes 0 and 2 form a quorum only in epoch 1.
         s.DeliverAll();
         s.Read(0);
         s.DeliverAll();

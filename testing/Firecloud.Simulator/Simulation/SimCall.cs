@@ -1,10 +1,9 @@
-// SimCall.cs - one call of a simulated caller: the request as the gateway sees it, and what the caller was told.
 using Firecloud.Protocol;
 using Checked = Firecloud.Testing.Checker;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>What a caller asked and was told; one per operation in the history.</summary>
+/// <summary>One client operation in the history of a simulation run, together with its result.</summary>
 internal sealed class Asked(int number, int place, Key key, Operation operation)
 {
     private readonly List<PendingRequest> _calls = [];
@@ -17,30 +16,36 @@ internal sealed class Asked(int number, int place, Key key, Operation operation)
     public long ReturnedAt { get; set; } = Checked.Operation.Never;
     public OperationResult Result { get; set; }
 
-    /// <summary>Whatever it writes gets a version above this one.</summary>
+    /// <summary>Gets or sets the version that any write by this operation must exceed.</summary>
     public EntryVersion Floor { get; set; }
 
-    /// <summary>Set where the caller tries it at several nodes under one id.</summary>
+    /// <summary>
+    /// Gets or sets the request ID and floor that the client reuses when it submits the operation at several nodes. Null if the
+    /// client submits it once.
+    /// </summary>
     public (RequestId Id, EntryVersion Floor)? Repeated { get; set; }
 
     /// <summary>
-    /// Made after the healing: it has to be answered with done, as one of a few new requests where rule 5 says unknown.
+    /// Gets a value indicating whether the operation must succeed because it starts after the cluster has healed. If the result
+    /// is unknown, the client may reissue the operation a few times.
     /// </summary>
     public bool MustBeDone { get; init; }
 
-    /// <summary>How often the caller may still ask anew.</summary>
+    /// <summary>Gets the number of times that the client may still reissue the operation after an unknown result.</summary>
     public int TriesLeft { get; init; }
 
-    /// <summary>The ids under which it went, one for each place where the caller tried it.</summary>
+    /// <summary>Gets the request IDs of the operation, one for each endpoint at which the client submitted it.</summary>
     public IEnumerable<RequestId> Ids => _calls.Select(c => c.Id);
 
-    /// <summary>The caller was told unknown and asked anew.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether a new operation replaces this one, for example after an unknown result.
+    /// </summary>
     public bool AskedAgain { get; set; }
 
-    /// <summary>The same with its number in the history.</summary>
+    /// <summary>Returns a copy of this operation with the given index in the history.</summary>
     public Asked At(int place) => new(place, Place, Key, Operation) { MustBeDone = MustBeDone, TriesLeft = TriesLeft };
 
-    /// <summary>It is tried at one more place.</summary>
+    /// <summary>Records that the operation was submitted at another endpoint.</summary>
     public void Goes(PendingRequest call) => _calls.Add(call);
 
     public bool HasReturned => ReturnedAt != Checked.Operation.Never;
@@ -49,7 +54,7 @@ internal sealed class Asked(int number, int place, Key key, Operation operation)
 
     public override string ToString() =>
         $"#{number} at {place}: {key} {PacketText.Text(operation)}"
-        + (HasReturned ? $" -> {Result.Kind} {Result.Reason} {Result.Message}" : " -> no answer");
+        + (HasReturned ? $" -> {Result.Kind} {Result.Reason} {Result.Message}" : " -> no response");
 }
 
 internal sealed class SimCall(Simulation world, Asked asked, int place, int timeoutMs)
@@ -62,7 +67,7 @@ internal sealed class SimCall(Simulation world, Asked asked, int place, int time
     public override void Complete(in OperationResult result)
     {
         if (IsDone)
-            throw new InvalidOperationException($"Answered twice: {asked}");
+            throw new InvalidOperationException($"The operation was completed twice: {asked}");
         IsDone = true;
         world.Completed(this, result);
     }

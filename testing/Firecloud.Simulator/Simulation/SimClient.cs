@@ -1,23 +1,23 @@
-// SimClient.cs - a client with a gateway of its own, which moves between nodes; what the client library is.
+// Simulates the client library, which has its own gateway and can send requests to any node.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>Where calls are made: a node or a client.</summary>
+/// <summary>An endpoint of the simulated network at which operations can be submitted, either a node or a client.</summary>
 internal interface ISimPlace
 {
     int Id { get; }
     Gateway? Gateway { get; }
     bool IsUp { get; }
 
-    /// <summary>The members that it believes it reaches.</summary>
+    /// <summary>Gets the bit mask of the members that this endpoint considers reachable.</summary>
     uint View { get; }
 
     uint Suspected { get; }
 
     int Life { get; }
 
-    /// <summary>The configuration that it works by.</summary>
+    /// <summary>Gets the cluster configuration that this endpoint currently uses.</summary>
     Configuration Configuration { get; }
 
     void Deliver(int from, object message, uint epoch);
@@ -74,7 +74,7 @@ internal sealed class SimClient : ISimPlace
                     Gateway.OnAnnouncement(news.From, each);
                 break;
             default:
-                throw new InvalidOperationException($"{message.GetType().Name} is not for clients.");
+                throw new InvalidOperationException($"A simulated client cannot handle a message of type {message.GetType().Name}.");
         }
         AfterInput();
     }

@@ -18,16 +18,18 @@ internal enum EventKind : byte
     WatchAgain,
 }
 
-/// <summary>Something that happens at a time.</summary>
-/// <param name="Kind">What.</param>
-/// <param name="From">The sender of a message, else the place itself.</param>
-/// <param name="To">The place it happens at.</param>
-/// <param name="Subject">The message or the call.</param>
-/// <param name="Life">The life of the place that it belongs to; an event of an earlier life is void. -1 is any.</param>
+/// <summary>An event that is scheduled at a point in virtual time.</summary>
+/// <param name="Kind">The kind of event.</param>
+/// <param name="From">The endpoint that sent the message. For other events, the endpoint at which the event occurs.</param>
+/// <param name="To">The endpoint at which the event occurs.</param>
+/// <param name="Subject">The message, call or other payload of the event, if any.</param>
+/// <param name="Life">
+/// The incarnation of the target endpoint, or -1 for any incarnation. The event is discarded if the endpoint has crashed since.
+/// </param>
 internal readonly record struct SimEvent(EventKind Kind, int From, int To, object? Subject, int Life)
 {
     public int Number { get; init; }
 
-    /// <summary>A message's: see <see cref="Packet"/>.</summary>
+    /// <summary>Gets the sender's epoch, if the event delivers a <see cref="Packet"/>.</summary>
     public uint Epoch { get; init; }
 }

@@ -1,5 +1,5 @@
-// SimGroup.cs - who has which place, in every configuration that there was. Nodes are machines: one may come to a place,
-// leave it, and come to another. What the world knows here no node does.
+// Tracks which node occupies which member slot in every configuration of a simulation run. A node can join, leave and rejoin in a
+// different slot. Only the simulator has this global view.
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 
@@ -19,21 +19,21 @@ internal sealed class SimGroup
         _byEpoch.Add(first.Epoch, Newest);
     }
 
-    /// <summary>The settings of the nodes that there are from the beginning.</summary>
+    /// <summary>Gets the initial configuration, with which the original nodes are started.</summary>
     public ConfigurationRecord First { get; }
 
-    /// <summary>The newest that any node has adopted.</summary>
+    /// <summary>Gets the latest configuration that any node has installed.</summary>
     public ConfigurationRecord Newest { get; private set; }
 
     public static Member MachineOf(int node) => new($"n{node}", FirstPort + node);
 
-    /// <summary>The node that a configuration has in a place, or -1.</summary>
+    /// <summary>Returns the index of the node in a member slot, or -1 if the slot is vacant.</summary>
     public static int NodeAt(Configuration configuration, int place) =>
         place >= configuration.Members.Count || configuration.Members[place] == Member.Nobody
             ? -1
             : configuration.Members[place].Port - FirstPort;
 
-    /// <summary>The place of a node, or -1.</summary>
+    /// <summary>Returns the member slot of a node, or -1 if the node is not a member.</summary>
     public static int PlaceOf(Configuration configuration, int node)
     {
         for (var place = 0; place < configuration.Members.Count; place++)
@@ -46,7 +46,7 @@ internal sealed class SimGroup
 
     public Configuration Of(uint epoch) => _byEpoch[epoch].Configuration;
 
-    /// <summary>Some node has adopted a record.</summary>
+    /// <summary>Records that a node has installed a configuration, and starts any members that the configuration adds.</summary>
     public void Adopted(ConfigurationRecord record)
     {
         if (record.IsNewerThan(_byEpoch.GetValueOrDefault(record.Configuration.Epoch)))
@@ -58,7 +58,7 @@ internal sealed class SimGroup
             $"{_world.NowMs, 7} {record.Configuration}, revision {record.Revision}, {record.Unsettled.Count} unsettled"
         );
         _world.ConfigurationChanged();
-        // Whoever is new is started by the operator.
+        // Start the newly added members, as an operator would.
         for (var place = 0; place < record.Configuration.Members.Count; place++)
         {
             if (NodeAt(record.Configuration, place) is >= 0 and var node && record.Configuration.Members[place].Since > 1)
@@ -66,7 +66,7 @@ internal sealed class SimGroup
         }
     }
 
-    /// <summary>Places of the nodes for which something holds. Bit i is place i.</summary>
+    /// <summary>Returns the bit mask of the member slots whose nodes match the predicate.</summary>
     public uint Places(Configuration configuration, Func<SimNode, bool> which)
     {
         var places = 0u;
@@ -79,8 +79,8 @@ internal sealed class SimGroup
     }
 
     /// <summary>
-    /// True when these nodes, as far as they have their memory, are a quorum of every configuration that may decide something
-    /// now.
+    /// Returns true if the matching nodes that have complete state form a quorum in every configuration that can currently choose
+    /// a value.
     /// </summary>
     public bool IsQuorum(Func<SimNode, bool> which)
     {
@@ -93,7 +93,8 @@ internal sealed class SimGroup
         return true;
     }
 
-    // One that is accepted somewhere may be chosen, though nobody knows.
+    // The result includes configurations that a replica has only accepted, because they may be chosen without any node knowing it
+    // yet.
     private IEnumerable<ConfigurationRecord> InForce()
     {
         yield return Newest;

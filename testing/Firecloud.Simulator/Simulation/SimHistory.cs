@@ -1,6 +1,7 @@
-// SimHistory.cs - what the callers asked and were told, in the checker's words.
+// Converts the operations of a simulation run into a history for the linearizability checker.
 //
-// WATCH    a blind put or delete does not tell what was there; what an answer does not tell must stay "not known" here.
+// A blind put or delete does not return the previous value. Information that a result does not contain must be marked as unknown
+// in the history.
 using System.Text;
 using Firecloud.Protocol;
 using Firecloud.Testing.Checker;
@@ -14,21 +15,25 @@ namespace Firecloud.Simulator.Simulation;
 internal static class SimHistory
 {
     /// <summary>
-    /// A moment of a history is the time in virtual milliseconds and, in so many low bits, its place among those of one time.
+    /// The number of low bits of a history timestamp that order events within one millisecond. The high bits hold the virtual
+    /// time in milliseconds.
     /// </summary>
     public const int MomentsBits = 20;
 
     /// <summary>
-    /// What the callers asked, and that what they gave an expiry may go away by itself: not before it, by the fastest of all
-    /// clocks.
+    /// Builds the history from the client operations. Each write with an expiration adds an optional expire operation, which
+    /// cannot occur before the fastest clock reaches the expiration time.
     /// </summary>
     public static List<Operation> Of(Simulation world, IReadOnlyList<Asked> asked) =>
         [.. asked.Select(Of), .. asked.Where(MayExpire).Select(a => Expiry(world, a))];
 
-    /// <summary>An answer with a value that had expired by every clock before it was asked for, or null.</summary>
+    /// <summary>
+    /// Returns an error message if an operation returned a value that had expired according to every clock before the operation
+    /// started. Otherwise returns null.
+    /// </summary>
     public static string? LateAnswer(Simulation world, IReadOnlyList<Asked> asked)
     {
-        // A later expiry may have been set for what is there: then nothing is known of it.
+        // Skip keys whose expiration may have been changed, because their expiration time is not known.
         var touched = asked.Where(a => IsTouch(a.Operation)).Select(a => a.Key).ToHashSet();
         var over = asked
             .Where(a => a.Operation.ExpiresAt != 0 && !IsTouch(a.Operation))
@@ -43,7 +48,7 @@ internal static class SimHistory
             && over.TryGetValue((a.Key, Number(told)), out var last)
             && a.CalledAt > last
         );
-        return late is null ? null : $"{late}: told a value that had expired by every clock.";
+        return late is null ? null : $"{late}: returned a value that had expired according to every node's clock.";
     }
 
     private static string? Told(Asked asked) =>
@@ -77,10 +82,11 @@ internal static class SimHistory
         };
     }
 
-    // "From now on" is decided by an owner's clock before the answer, and judged by that of another one.
+    // A relative expiration is computed with one owner's clock and may be evaluated with another owner's clock, so the skew
+    // counts twice.
     private static long LastMoment(Simulation world, Asked asked)
     {
-        // Each owner counts a lease anew.
+        // A lease has no latest expiration time, because each new owner restarts it.
         if (asked.Operation.IsLease || asked.Operation.ExpiresFromNow && asked.Result.Kind != ResultKind.Done)
             return Operation.Never;
         var last = asked.Operation.ExpiresFromNow
@@ -150,7 +156,7 @@ internal static class SimHistory
                 return operation.ReturnsOld ? seen with { Applied = applied } : said;
             case ProtocolKind.Increment:
                 if (!applied)
-                    throw new InvalidOperationException($"Every value is a number, but an increment was told {result.Outcome}.");
+                    throw new InvalidOperationException($"An increment returned {result.Outcome}, although every value in the workload is a number.");
                 return said with { Number = result.Number };
             case ProtocolKind.Update when operation.Update is { Change: UpdateChange.Append or UpdateChange.SetRange }:
                 return seen;

@@ -1,4 +1,4 @@
-// SimHub.cs - drives the WatchHub of one simulated node, as Watch/WatchActor does.
+// Hosts the WatchHub of one simulated node, as WatchActor does in production.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
@@ -12,7 +12,7 @@ internal sealed class SimHub(Simulation world, SimNode node, Replica replica)
 
     private long NowMs => world.NowMs;
 
-    /// <returns>False for what is not for it.</returns>
+    /// <returns>False if the message is not addressed to the watch hub.</returns>
     public bool TryHandle(object message)
     {
         if (message is ChangesAnswer answer)
@@ -25,7 +25,7 @@ internal sealed class SimHub(Simulation world, SimNode node, Replica replica)
         return true;
     }
 
-    /// <summary>Somebody watches at this node.</summary>
+    /// <summary>Handles a watch request from a simulated watcher.</summary>
     public void Ask(WatchQuestion question, (SimWatcher, int) watcher)
     {
         _hub.OnQuestion(question, watcher, NowMs);

@@ -1,26 +1,30 @@
-// SimNetwork.cs - the links between nodes and clients: each direction can be cut, lose, repeat, delay and reorder.
+// Simulates the links between nodes and clients. Each direction of a link can fail, and can lose, duplicate, delay and reorder
+// messages. A message that is in transit when its link fails still arrives. Nodes have the lowest endpoint indexes, followed by
+// clients.
 //
-// The first places are the nodes, the others clients. A message that is under way when its link is cut still arrives.
-// WATCH    two things never happen, because no transport between two actors does them and "at most once" begins there
-//          (protocol.md section 6): a reply to a gateway is not repeated (attempt 1 relies on one reply for each time it was
-//          sent), and a repeated request does not reach two incarnations of a coordinator (the second one would say "not run" of
-//          what the first has run), nor one that has forgotten the gateway in between.
+// Two faults are never injected, because the real transport excludes them and at-most-once execution depends on that. First, a
+// response to a gateway is never duplicated, because a first attempt relies on at most one response per transmission. Second, a
+// duplicated request never reaches two incarnations of a coordinator, or a coordinator that has evicted the gateway in between.
+// The second incarnation would otherwise report an executed request as not executed.
 using Firecloud.Protocol;
 using Firecloud.Protocol.Wire;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>A message under way.</summary>
-/// <param name="From">The sender's place.</param>
-/// <param name="To">The receiver's place.</param>
-/// <param name="Message">One of the messages that Wire/Codec knows.</param>
-/// <param name="Epoch">The sender's, when it was sent.</param>
+/// <summary>A message in transit in the simulated network.</summary>
+/// <param name="From">The index of the sending endpoint.</param>
+/// <param name="To">The index of the receiving endpoint.</param>
+/// <param name="Message">A protocol message that the wire codec supports.</param>
+/// <param name="Epoch">The sender's epoch at the time the message was sent.</param>
 internal sealed record Packet(int From, int To, object Message, uint Epoch)
 {
-    /// <summary>It reaches whoever is there when it comes.</summary>
+    /// <summary>The incarnation value of a packet that is delivered even if the receiver has restarted.</summary>
     public const int AnyLife = -1;
 
-    /// <summary>Its replica has to be of the sender's epoch, else its coordinator.</summary>
+    /// <summary>
+    /// Returns true if the message's epoch must be compared with the replica's epoch, or false if it must be compared with the
+    /// coordinator's epoch.
+    /// </summary>
     public static bool IsForReplica(object message) =>
         message
             is not (
@@ -43,7 +47,8 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     private readonly bool[,] _cut = new bool[places, places];
     private readonly long[,] _lastDue = new long[places, places];
     private readonly List<Packet> _held = [];
-    private readonly Dictionary<int, ulong> _recoveries = []; // the newest that each place has announced
+    // The nonce of the latest recovery that each node has announced.
+    private readonly Dictionary<int, ulong> _recoveries = [];
     private readonly long[] _stalledUntilMs = new long[places];
     private readonly Dictionary<(int From, Type Type), bool> _isStalled = [];
     private readonly Codec? _codec = options.ThroughCodec ? new Codec(Votes.MaxMembers, options.Shards) : null;
@@ -52,10 +57,14 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     public int SlowFrom { get; set; } = -1;
     public long Sent { get; private set; }
 
-    /// <summary>Nothing is lost, repeated, delayed for long or overtaken any more.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the network has stopped losing, duplicating, reordering and excessively delaying messages.
+    /// </summary>
     public bool IsHealthy { get; private set; }
 
-    /// <summary>Where a script wants packets to wait until it delivers or loses them.</summary>
+    /// <summary>
+    /// Gets or sets the list that collects all sent packets when a script controls delivery. Null for random delivery.
+    /// </summary>
     public List<Packet>? Manual { get; set; }
 
     public bool IsUp(int from, int to) => !_cut[from, to];
@@ -66,7 +75,7 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
 
     public void Cut(int from, int to, bool cut) => _cut[from, to] = cut && from != to;
 
-    /// <summary>The time at which the last stall ends.</summary>
+    /// <summary>Gets the virtual time, in milliseconds, at which the last injected stall ends.</summary>
     public long StalledUntilMs => _stalledUntilMs.Max();
 
     /// <summary>
@@ -75,7 +84,7 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
     /// </summary>
     public void Stall(int from, long untilMs) => _stalledUntilMs[from] = Math.Max(_stalledUntilMs[from], untilMs);
 
-    /// <summary>Delivers what was held on links that are up again.</summary>
+    /// <summary>Delivers the packets that were buffered on failed links, if those links have been restored.</summary>
     public void ReleaseHeld()
     {
         for (var i = _held.Count - 1; i >= 0; i--)
@@ -87,17 +96,18 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
         }
     }
 
-    /// <summary>From here on nothing is lost, repeated, delayed for long or overtaken.</summary>
+    /// <summary>Stops losing, duplicating, reordering and excessively delaying messages.</summary>
     public void BecomeHealthy()
     {
         if (IsHealthy)
             return;
         (IsHealthy, SlowTo, SlowFrom) = (true, -1, -1);
-        Array.Clear(_lastDue); // what is late must not hold what is sent from now on
+        Array.Clear(_lastDue); // Messages that are already delayed must not block new messages on the same link.
     }
 
     /// <summary>
-    /// A recovery is announced by the sessions of one process: whoever has heard of a later one hears nothing of it any more.
+    /// Returns true if the message registers a recovery that a later recovery of the same node has superseded. The real transport
+    /// discards such a message, because it belongs to an old session.
     /// </summary>
     public bool IsOfOldSession(int from, object? message) =>
         message is LifeAnnouncement life && _recoveries.TryGetValue(from, out var newest) && newest != life.Nonce;
@@ -119,7 +129,7 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
         var r = world.Random;
         if (from == to)
         {
-            // A mailbox in the same process: nothing is lost but by a crash.
+            // A local message uses an in-process mailbox, so it is lost only if the node crashes.
             world.DeliverAfter(options.LocalDelay == 0 ? 0 : r.Next(options.LocalDelay + 1), packet, world.Places[to].Life);
             return;
         }
@@ -133,7 +143,8 @@ internal sealed class SimNetwork(Simulation world, SimOptions options, int place
             return;
         var mayRepeat = message is not ReplyBatch && !(message is RequestBatch && options.ForgetsGateways);
         var twice = !IsHealthy && mayRepeat && r.Chance(options.Duplicates);
-        // A transport's session is between two incarnations: what comes twice comes to one of them (see the head of this file).
+        // A transport session connects two specific incarnations, so both copies of a duplicated request must reach the same
+        // incarnation of the receiver.
         var life = twice && message is RequestBatch ? world.Places[to].Life : Packet.AnyLife;
         Enqueue(packet, life);
         if (twice)

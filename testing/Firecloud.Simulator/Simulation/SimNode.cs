@@ -1,5 +1,5 @@
-// SimNode.cs - one simulated node: its Replica (SimReplica) and its Coordinator, driven as Coordinator/CoordinatorActor drives
-// it. What is the actors' own (mailbox, flush, tick) is imitated here; everything else is the real code.
+// A simulated node, which consists of a replica and a coordinator. This class imitates the mailbox, flushing and timers of
+// CoordinatorActor. All protocol logic is the production code.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
@@ -25,44 +25,56 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
     public IRecordStore Store { get; private set; } = null!;
     public SimReplica Replica => _replica;
 
-    /// <summary>Null while the node is down.</summary>
+    /// <summary>Gets the node's coordinator, or null while the node is down.</summary>
     public Coordinator? Coordinator { get; private set; }
 
-    /// <summary>What its coordinator works by.</summary>
+    /// <summary>Gets the configuration that the node's coordinator has installed.</summary>
     public ConfigurationRecord Adopted { get; private set; } = world.Group.Newest;
 
     public Configuration Configuration => Adopted.Configuration;
 
-    /// <summary>Its place in its configuration; -1 where it has none.</summary>
+    /// <summary>Gets the node's member slot in its configuration, or -1 if the node is not a member.</summary>
     public int Place { get; private set; }
 
     public Gateway? Gateway => Coordinator?.Gateway;
     public bool IsUp => Coordinator is not null;
 
-    /// <summary>False from the loss of its memory until it has recovered: it must not vote.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the node's state is complete. A node that has lost its state must not vote until it has
+    /// recovered.
+    /// </summary>
     public bool HasMemory { get; private set; } = id < world.Options.Votes.Length;
 
-    /// <summary>Without its memory it takes it over from the others.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the node recovers from the other members after it loses its state.
+    /// </summary>
     public bool Recovers { get; set; } = world.Options.Recovers;
 
     public uint View { get; private set; }
     public uint Suspected { get; private set; }
 
-    /// <summary>Grows with every crash; what was in a mailbox then is gone.</summary>
+    /// <summary>
+    /// Gets the number of times that the node has crashed. Events that were scheduled for an earlier incarnation are discarded.
+    /// </summary>
     public int Life { get; private set; }
 
     public long PausedUntilMs { get; private set; }
 
-    /// <summary>What its disk has left.</summary>
+    /// <summary>Gets or sets the free-space status of the node's disk.</summary>
     public StoreRoom Room { get; set; } = StoreRoom.NoDisk;
 
-    /// <summary>Members whose disk it believes to be full. Bit i is member i.</summary>
+    /// <summary>Gets the bit mask of the members whose disks this node considers full.</summary>
     public uint Full { get; private set; }
 
-    /// <summary>Clocks of nodes differ; nothing but patience may depend on them.</summary>
+    /// <summary>
+    /// Gets the node's monotonic clock, in milliseconds. Each node has a different offset, because only timeouts may depend on
+    /// this clock.
+    /// </summary>
     private long ClockMs => world.NowMs + id * 100_000L;
 
-    /// <summary>How wrong its wall clock is; another amount after every start.</summary>
+    /// <summary>
+    /// Gets or sets the error of the node's wall clock, in milliseconds. Runs with clock skew choose a new error at every start.
+    /// </summary>
     public long ClockError { get; set; }
 
     public long WallMs => world.WallMs + ClockError;
@@ -76,12 +88,13 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         )!;
         Place = SimGroup.PlaceOf(Configuration, id);
         if (Place < 0)
-            return; // of no cluster: its settings name others only, or it was removed
-        world.Group.Adopted(Adopted); // it may have crashed right after the sync
-        // A disk that carries the mark "recovering" counts as lost (section 7).
+            return; // The node is not a member, because it has not been added yet or has been removed.
+        // The node may have crashed after syncing the configuration but before reporting it.
+        world.Group.Adopted(Adopted);
+        // A store whose recovery was interrupted counts as lost.
         if (Store is null || !HasMemory)
             NewStore();
-        // What it has was its memory in another place, or as another member.
+        // Discard a store that belongs to an earlier membership of this node, because that state must not be used for voting.
         if (HasMemory && !world.Rules.IsMemoryOf(Store!.Identity, Configuration.Members[Place]))
         {
             HasMemory = false;
@@ -98,26 +111,33 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         StartReplica();
     }
 
-    /// <summary>An operator starts it as a new member; it asks for the configuration, and gets this one or a newer one.</summary>
+    /// <summary>
+    /// Sets the configuration that the node receives when an operator starts it as a new member, unless a newer configuration is
+    /// already set.
+    /// </summary>
     public void Invite(ConfigurationRecord record)
     {
         if (record.IsNewerThan(_invitation))
             _invitation = record;
     }
 
-    /// <summary>It has its memory, as the member that a configuration means.</summary>
+    /// <summary>
+    /// Returns true if the node is a member of the configuration and has a complete store that belongs to that membership.
+    /// </summary>
     public bool HasMemoryOf(Configuration configuration) =>
         HasMemory
         && SimGroup.PlaceOf(configuration, id) is >= 0 and var place
         && Store.Identity.Since == configuration.Members[place].Since;
 
-    /// <summary>Its process stands still for a while.</summary>
+    /// <summary>Pauses the node's process for the given number of milliseconds.</summary>
     public void Pause(long forMs) => (_pausedFromMs, PausedUntilMs) = (world.NowMs, world.NowMs + forMs);
 
-    /// <summary>It goes on at once.</summary>
+    /// <summary>Ends a process pause immediately.</summary>
     public void Continue() => PausedUntilMs = 0;
 
-    /// <summary>Its store is damaged: the replica begins anew with an empty one, while the coordinator goes on.</summary>
+    /// <summary>
+    /// Simulates store corruption. The replica restarts with an empty store while the coordinator keeps running.
+    /// </summary>
     public void LoseStore()
     {
         HasMemory = false;
@@ -133,13 +153,16 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
             TickAgain();
     }
 
-    /// <summary>It hears what the cluster has decided; the replica adopts it first.</summary>
+    /// <summary>Passes a chosen configuration to the node's replica, which installs it before the coordinator does.</summary>
     public void Learn(ConfigurationRecord record) => _replica.Learn(record);
 
-    /// <summary>A script keeps what is owned from ending with its epoch.</summary>
+    /// <summary>
+    /// Gets or sets a value indicating whether the coordinator ignores new configurations. Scripts use this to keep a ballot
+    /// across epochs.
+    /// </summary>
     public bool KeepsCoordinator { get; set; }
 
-    // The replica has adopted it, synced. Whoever has no place any more stops.
+    // Runs after the replica has installed and synced a configuration. A node that is no longer a member shuts down.
     private void OnAdopted(ConfigurationRecord record)
     {
         world.Group.Adopted(record);
@@ -166,7 +189,10 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
             world.CheckMemories();
     }
 
-    /// <summary>The node crashes and all that it kept is gone. Once started again it coordinates, but does not vote.</summary>
+    /// <summary>
+    /// Crashes the node and erases its store. After a restart, the node coordinates requests but does not vote until it has
+    /// recovered.
+    /// </summary>
     public void LoseMemory()
     {
         Crash();
@@ -174,7 +200,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         NewStore();
     }
 
-    /// <summary>The replica has its memory again and votes.</summary>
+    /// <summary>Marks the recovery protocol as completed, so that the replica votes again.</summary>
     public void HasRecovered()
     {
         HasMemory = true;
@@ -183,7 +209,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         world.NoticeLinksSoon();
     }
 
-    /// <summary>Its store holds what the others know.</summary>
+    /// <summary>Marks the store as complete after a script has filled it directly from the other nodes.</summary>
     public void HasMemoryAgain()
     {
         SyncAtOnce();
@@ -223,7 +249,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
                 return;
         }
         if (Packet.IsForReplica(message) && !_replica.IsMember)
-            return; // somebody else has its place; it is told in a moment
+            return; // The replica is no longer a member, and the node will shut down shortly.
         if (_replica.TryHandle(message))
         {
             if (!_ticking && IsBusy)
@@ -252,12 +278,13 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
                 Coordinator!.OnPromises(promises.ByShard);
                 break;
             default:
-                throw new InvalidOperationException($"{message.GetType().Name} is not known to the simulator.");
+                throw new InvalidOperationException($"A simulated node cannot handle a message of type {message.GetType().Name}.");
         }
         AfterInput();
     }
 
-    // Nothing crosses epochs. Who is behind is told what has been decided since, or asks.
+    // Handles a message from a different epoch, which is discarded. The node sends its configuration to a sender that is behind,
+    // and requests the configuration from a sender that is ahead.
     private void TellOrAsk(int from, uint epoch, uint own)
     {
         if (from == id || from >= world.Members)
@@ -268,7 +295,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
             world.Network.Send(id, from, new ConfigurationQuestion(Configuration.Epoch, Adopted.Revision), own);
     }
 
-    // What the driver of changes wants goes out; what is chosen and new goes to everybody.
+    // Sends the reconfigurator's pending requests, and broadcasts a newly chosen configuration to all nodes.
     private void Drive()
     {
         foreach (var (member, question) in _driver.Questions)
@@ -294,21 +321,22 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         }
     }
 
-    /// <summary>An operator wants something of the cluster at this node.</summary>
+    /// <summary>Submits an operator's membership change at this node.</summary>
     public void Order(Func<ConfigurationRecord, ConfigurationRecord?> change)
     {
         _driver.Order(change, _ => { });
         Drive();
     }
 
-    /// <summary>Sends to a member of its configuration.</summary>
+    /// <summary>Sends a message to the node that occupies a member slot in this node's configuration.</summary>
     public void SendTo(int member, object message, uint epoch)
     {
         if (SimGroup.NodeAt(Configuration, member) is >= 0 and var node)
             world.Network.Send(id, node, message, epoch);
     }
 
-    // Members are trusted, and who restores a backup has their secret. A script moves shards as often as it likes.
+    // Members are trusted. Clients are trusted in runs with restores, because a restore uses the cluster secret, and in scripts,
+    // which must bypass the takeover rate limit.
     private Requester RequesterOf(int place) =>
         new(
             Addresses[place],
@@ -398,7 +426,10 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
             world.Network.Send(id, (int)gateway, batch, Coordinator.Epoch);
     }
 
-    /// <summary>A sync of this replica has ended; another one may have followed it.</summary>
+    /// <summary>
+    /// Notifies the replica that a disk sync has completed. The call is ignored if the replica has been replaced since the sync
+    /// started.
+    /// </summary>
     public void Synced(object replica, int written)
     {
         if (replica == _replica)
@@ -423,7 +454,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
 
     private StoreIdentity Whole() => new(1) { ClusterId = SimReplica.ClusterId, Since = Configuration.Members[Place].Since };
 
-    // It has something to do even if nobody asks.
+    // True if the node has background work, even without client requests.
     private bool IsBusy => _replica.IsBusy || (world.Options.Changes && Adopted.IsUnderWay);
 
     private bool HasOutput
@@ -442,7 +473,8 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         }
     }
 
-    // The product ticks a node that has nothing to do, too: only a pause is a gap between two inputs.
+    // Production ticks idle nodes too, but the simulator skips those ticks. This method replays them, so that the coordinator
+    // detects only real process pauses.
     private void Wake()
     {
         var awakeUntil = _pausedFromMs >= 0 ? _pausedFromMs : world.NowMs;
@@ -469,7 +501,7 @@ internal sealed class SimNode(Simulation world, int id) : ISimPlace
         FlushSoon();
     }
 
-    // A node with nothing to do is not ticked, but that it may announce; its next input begins with a tick.
+    // An idle node is ticked only to send a pending announcement. Otherwise its next input starts with a tick.
     private void TickAgain()
     {
         var busy =

@@ -1,12 +1,12 @@
-// SimOptions.cs - what one simulated run is like. Everything is drawn from the seed, most of it switched off in some runs: a run
-// with few kinds of faults goes further into their combinations than one with all of them (swarm testing, Groce et al. 2012).
+// The configuration of one simulation run, which is generated from the seed. All times are in virtual milliseconds.
 //
-// All times are virtual milliseconds.
+// Most features are disabled in some runs, because a run with few kinds of faults explores their combinations more deeply than a
+// run with all of them (swarm testing, Groce et al. 2012).
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>What the faults of one run may be.</summary>
+/// <summary>The kinds of faults that a simulation run can inject.</summary>
 [Flags]
 internal enum Faults
 {
@@ -21,21 +21,27 @@ internal enum Faults
     Cancel = 256,
     QuietCut = 512,
 
-    /// <summary>What a world may be drawn with; the others belong to swarms.</summary>
+    /// <summary>
+    /// The faults that a randomly generated run configuration can include. The remaining faults are enabled only by specific
+    /// swarms.
+    /// </summary>
     All = 1023,
 
-    /// <summary>A disk fills up, or has room again.</summary>
+    /// <summary>A node's disk becomes full, or a full disk regains free space.</summary>
     FullDisk = 1024,
 
-    /// <summary>A replica finds its store damaged and begins anew, while its coordinator goes on.</summary>
+    /// <summary>
+    /// A replica detects store corruption and restarts with an empty store, while its coordinator keeps running.
+    /// </summary>
     DamagedStore = 2048,
 
     /// <summary>
-    /// A backup is restored from somewhere: what is asked there from then on gets versions above all of the backup.
+    /// A backup is restored through one node or client. Later writes from that endpoint must receive versions above all versions
+    /// in the backup.
     /// </summary>
     Restore = 4096,
 
-    /// <summary>An operator changes members or votes.</summary>
+    /// <summary>An operator changes the cluster's members or their votes.</summary>
     ChangeMembers = 8192,
 
     /// <summary>Most types of messages from one node are delayed for 6 to 10 seconds, while the other types pass.</summary>
@@ -49,7 +55,7 @@ internal enum Faults
 
 internal sealed record SimOptions
 {
-    /// <summary>One entry per node.</summary>
+    /// <summary>Gets the number of votes of each initial node.</summary>
     public int[] Votes { get; init; } = [2, 1, 1, 1];
 
     public int Shards { get; init; } = 1;
@@ -57,22 +63,24 @@ internal sealed record SimOptions
     public int Clients { get; init; }
     public int Operations { get; init; } = 8;
 
-    /// <summary>Mean time between two calls.</summary>
+    /// <summary>Gets the mean time between two client calls, in milliseconds.</summary>
     public int CallEvery { get; init; } = 20;
 
-    /// <summary>How often each kind of operation is called, by its place in <see cref="Workload"/>.</summary>
+    /// <summary>
+    /// Gets the relative frequency of each kind of operation, in the order that <see cref="Workload"/> defines.
+    /// </summary>
     public int[] Weights { get; init; } = [4, 2, 2, 1, 1, 2, 1, 1];
 
-    /// <summary>How often a call is made at the same place as the one before.</summary>
+    /// <summary>Gets the probability that a call is submitted at the same endpoint as the previous call.</summary>
     public double Loyalty { get; init; }
 
     /// <summary>The share of calls that go to the first key. The remaining calls are spread evenly over all keys.</summary>
     public double HotKeyShare { get; init; }
 
-    /// <summary>Time a caller gives; 0 is for ever.</summary>
+    /// <summary>Gets the mean timeout of a client call, in milliseconds, or 0 for no timeout.</summary>
     public int Timeout { get; init; }
 
-    /// <summary>Share of calls that a caller tries at several nodes under one id.</summary>
+    /// <summary>Gets the fraction of calls that the client submits at several nodes with the same request ID.</summary>
     public double Repeats { get; init; }
 
     public int Delay { get; init; } = 5;
@@ -80,87 +88,111 @@ internal sealed record SimOptions
     public double Loss { get; init; }
     public double Duplicates { get; init; }
 
-    /// <summary>Share of messages that take up to <see cref="LateBy"/> longer.</summary>
+    /// <summary>Gets the fraction of messages that receive an additional delay of up to <see cref="LateBy"/>.</summary>
     public double Late { get; init; }
     public int LateBy { get; init; } = 1500;
     public bool Fifo { get; init; }
 
-    /// <summary>A cut link keeps half of what is sent and delivers it when it is healed.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a failed link buffers half of its messages and delivers them when it is restored.
+    /// </summary>
     public bool CutLinksHold { get; init; }
 
     public Faults Faults { get; init; }
 
-    /// <summary>Mean time between two faults; 0 is never.</summary>
+    /// <summary>Gets the mean time between two injected faults, in milliseconds, or 0 to inject no faults.</summary>
     public int FaultEvery { get; init; }
 
-    /// <summary>Time until a change of the links is noticed.</summary>
+    /// <summary>Gets the mean time, in milliseconds, that an endpoint takes to detect a change in reachability.</summary>
     public int DetectAfter { get; init; } = 100;
 
-    /// <summary>Time that a store needs to sync; 0 is none, and nothing is ever unsynced.</summary>
+    /// <summary>Gets the maximum duration of a disk sync, in milliseconds. If 0, every write is durable immediately.</summary>
     public int SyncTime { get; init; }
 
-    /// <summary>Somebody watches all keys, and has to know them in the end.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a simulated client watches all keys and must know their final values at the end of the
+    /// run.
+    /// </summary>
     public bool Watches { get; init; }
 
-    /// <summary>The bounds of each replica's change log.</summary>
+    /// <summary>Gets the size limits of each replica's change log.</summary>
     public ChangeLogLimits ChangeLog { get; init; } = new();
 
-    /// <summary>Members may change: there are machines to spare.</summary>
+    /// <summary>Gets a value indicating whether the run supports membership changes, which adds spare nodes.</summary>
     public bool Changes { get; init; }
 
-    /// <summary>A node that lost its memory takes it over from a quorum of others; else it stays out.</summary>
+    /// <summary>
+    /// Gets a value indicating whether a node that lost its state recovers from the other members. If false, the node never votes
+    /// again.
+    /// </summary>
     public bool Recovers { get; init; }
 
-    /// <summary>Pause between two comparisons of hash trees; 0 is none, and no tombstones are tidied up either.</summary>
+    /// <summary>
+    /// Gets the interval between anti-entropy rounds, in milliseconds. 0 disables anti-entropy and the background cleanup of old
+    /// tombstones.
+    /// </summary>
     public int CompareEvery { get; init; }
 
-    /// <summary>Whoever is deceived about its links may suspect members instead, wrongly or not.</summary>
+    /// <summary>
+    /// Gets a value indicating whether an injected failure-detector error can mark members as suspected instead of unreachable.
+    /// </summary>
     public bool Suspects { get; init; }
 
-    /// <summary>Longer values are large: a Read gets them from the own replica only. Values have 4 or 5 bytes, mostly.</summary>
+    /// <summary>
+    /// Gets the value size, in bytes, above which a quorum read fetches the value only from the local replica. Most simulated
+    /// values have 4 or 5 bytes.
+    /// </summary>
     public int LargeAbove { get; init; } = 4096;
 
-    /// <summary>Bytes of records that a recovery holds: <see cref="Recovery.MostHeld"/>.</summary>
+    /// <summary>Gets the maximum number of record bytes that a recovery buffers. See <see cref="Recovery.MostHeld"/>.</summary>
     public long MostHeld { get; init; } = Recovery.MostHeld;
 
-    /// <summary>Inputs that arrive within this time are flushed together; 0 flushes after each.</summary>
+    /// <summary>
+    /// Gets the maximum delay, in milliseconds, for which a node batches its output. If 0, the node flushes after every input.
+    /// </summary>
     public int FlushAfter { get; init; }
     public int TickEvery { get; init; } = 25;
     public int AnnounceEvery { get; init; } = 200;
     public bool ThroughCodec { get; init; }
 
-    /// <summary>After the healing, every healthy node has to do a put and a get of its own.</summary>
+    /// <summary>
+    /// Gets a value indicating whether every healthy endpoint must complete a put and a get after the cluster has healed.
+    /// </summary>
     public bool AsksEveryNode { get; init; }
 
-    /// <summary>Share of calls that give a value an expiry.</summary>
+    /// <summary>Gets the fraction of calls that set an expiration.</summary>
     public double Expiring { get; init; }
 
     /// <summary>The share of calls that write a lease.</summary>
     public double Leasing { get; init; }
 
     /// <summary>
-    /// Share of calls that compute a new value on what is there: decimal sums, or with <see cref="Appending"/> other bytes.
+    /// Gets the fraction of calls that compute a new value from the current value, by decimal addition or, if
+    /// <see cref="Appending"/> is true, by appending or overwriting bytes.
     /// </summary>
     public double Updating { get; init; }
 
     public bool Appending { get; init; }
 
     /// <summary>
-    /// Nothing ever goes wrong, and every call has to end within this many milliseconds; 0 where much goes wrong.
+    /// Gets the maximum duration of a call in a fault-free run, in milliseconds. 0 means that the run has faults and no latency
+    /// limit.
     /// </summary>
     public int HealthyMs { get; init; }
 
-    /// <summary>Until it expires, at most.</summary>
+    /// <summary>Gets the maximum time to live of an expiring value, in milliseconds.</summary>
     public int LifeTime { get; init; } = 200;
 
-    /// <summary>Every node's wall clock is wrong by up to this.</summary>
+    /// <summary>Gets the maximum error of each node's wall clock, in milliseconds.</summary>
     public int ClockSkew { get; init; }
 
     public ProposerLimits Proposer { get; init; } = new(10_000, 1000, 100, 100, 20, 0, 0);
     public GatewayLimits Gateway { get; init; } = new(1000, 150, 20, 100);
     public int MaxGateways { get; init; } = 100;
 
-    /// <summary>There are more gateways than a coordinator remembers.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the run can have more gateways than a coordinator tracks, so that gateways are evicted.
+    /// </summary>
     public bool ForgetsGateways => MaxGateways < 100;
 
     public int FrameSize { get; init; } = 48 << 10;
@@ -206,12 +238,14 @@ internal sealed record SimOptions
                 r.Pick(0, 0, 0, 300)
             ),
             Gateway = new(1000, r.Pick(40, 150, 400), r.Pick(5, 20), r.Pick(0, 100)),
-            MaxGateways = r.OneIn(8) ? 2 : 100, // fewer than there are, or more
+            // A limit of 2 forces gateway evictions, and a limit of 100 is never reached.
+            MaxGateways = r.OneIn(8) ? 2 : 100,
             FrameSize = r.OneIn(8) ? 150 : 48 << 10,
         };
 
     /// <summary>
-    /// The same world, where in two of five few batches may be on their way; drawn apart, so that the others stay as they are.
+    /// Returns a copy that limits the number of in-flight batches for two in five seeds. The choice does not consume random
+    /// numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithBatchWindows(ulong seed)
     {
@@ -224,12 +258,15 @@ internal sealed record SimOptions
         return this with { Proposer = Proposer with { MaxBatches = most }, Gateway = Gateway with { MaxBatches = most } };
     }
 
-    /// <summary>The same world, with suspicions in one of three; drawn apart, so that the others stay as they are.</summary>
+    /// <summary>
+    /// Returns a copy that enables suspected members for one in three seeds. The choice does not consume random numbers, so the
+    /// other options of a seed stay unchanged.
+    /// </summary>
     public SimOptions WithSuspicions(ulong seed) => this with { Suspects = seed % 3 == 1 };
 
     /// <summary>
-    /// The same world, in one of four with large values only and in one with both; drawn apart, so that the others stay as they
-    /// are.
+    /// Returns a copy that treats all values as large for one in four seeds, and some values as large for another one in four.
+    /// The choice does not consume random numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithLargeValues(ulong seed) =>
         this with
@@ -243,8 +280,8 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// The same world, where three of four ask a quorum before they ask everybody; drawn apart, so that the others stay as they
-    /// are.
+    /// Returns a copy that enables hedged reads for three in four seeds. The choice does not consume random numbers, so the other
+    /// options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithHedges(ulong seed)
     {
@@ -259,7 +296,8 @@ internal sealed record SimOptions
     }
 
     /// <summary>
-    /// The same world, where in two of three gets take a shard back; drawn apart, so that the others stay as they are.
+    /// Returns a copy in which, for two in three seeds, repeated gets cause a former owner to reacquire its shard. The choice
+    /// does not consume random numbers, so the other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithReclaims(ulong seed) =>
         this with
@@ -268,7 +306,8 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// The same world, with little memory for recoveries in half of them; drawn apart, so that the others stay as they are.
+    /// Returns a copy that uses a small recovery buffer for half of the seeds. The choice does not consume random numbers, so the
+    /// other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithLittleMemory(ulong seed) =>
         this with
@@ -282,7 +321,8 @@ internal sealed record SimOptions
         };
 
     /// <summary>
-    /// The same world, with values that expire in one of four; drawn apart, so that the others stay as they are.
+    /// Returns a copy that enables expiring values for one in four seeds. The method uses a separate random generator, so the
+    /// other options of a seed stay unchanged.
     /// </summary>
     public SimOptions WithExpiry(ulong seed)
     {
@@ -302,16 +342,16 @@ internal sealed record SimOptions
         var weights = new int[Workload.Kinds];
         for (var i = 0; i < weights.Length; i++)
             weights[i] = r.OneIn(3) ? 0 : 1 + r.Next(4);
-        weights[0] = 2 + r.Next(4); // without gets little is seen
+        weights[0] = 2 + r.Next(4); // Always include gets, because few violations are observable without reads.
         return weights;
     }
 
-    // The record's own text would not show the arrays.
+    // The compiler-generated ToString would not print the contents of the arrays.
     public override string ToString() =>
         $"votes={string.Join(',', Votes)} shards={Shards} keys={Keys} hot={HotKeyShare} clients={Clients} operations={Operations}/{CallEvery} ms "
-        + $"weights={string.Join(',', Weights)} loyalty={Loyalty} timeout={Timeout} repeats={Repeats}\n  "
+        + $"weights={string.Join(',', Weights)} affinity={Loyalty} timeout={Timeout} resubmit={Repeats}\n  "
         + $"delay={Delay} local={LocalDelay} loss={Loss} duplicates={Duplicates} late={Late:f3}/{LateBy} ms fifo={Fifo} "
-        + $"holds={CutLinksHold} faults=[{Faults}]/{FaultEvery} ms detect={DetectAfter} sync={SyncTime} changes={Changes} recovers={Recovers} compare={CompareEvery}\n  "
+        + $"buffering={CutLinksHold} faults=[{Faults}]/{FaultEvery} ms detect={DetectAfter} sync={SyncTime} reconfiguration={Changes} recovers={Recovers} antiEntropy={CompareEvery}\n  "
         + $"flush={FlushAfter} tick={TickEvery} announce={AnnounceEvery} codec={ThroughCodec} suspects={Suspects} largeAbove={LargeAbove} everyNode={AsksEveryNode} expiring={Expiring}/{LifeTime} ms leasing={Leasing} skew={ClockSkew} updating={Updating}/{Appending} watches={Watches} healthy={HealthyMs} "
-        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} held={MostHeld}";
+        + $"{Proposer} {Gateway} {ChangeLog} gateways={MaxGateways} frame={FrameSize} recoveryBuffer={MostHeld}";
 }

@@ -1,5 +1,5 @@
-// SimRandom.cs - the only source of chance in a simulation: SplitMix64 (Steele, Lea, Flood 2014), so that one seed gives the same
-// run on every machine and runtime. It is also what the protocol's classes get for their jitter.
+// The only source of randomness in a simulation run, including the jitter of the protocol classes. The generator is SplitMix64
+// (Steele, Lea and Flood 2014), so that a seed produces the same run on every machine and runtime.
 namespace Firecloud.Simulator.Simulation;
 
 internal sealed class SimRandom(ulong seed) : Random
@@ -26,7 +26,7 @@ internal sealed class SimRandom(ulong seed) : Random
 
     protected override double Sample() => NextDouble();
 
-    /// <summary>True once in <paramref name="n"/> times.</summary>
+    /// <summary>Returns true with a probability of 1 in <paramref name="n"/>.</summary>
     public bool OneIn(int n) => Next(n) == 0;
 
     public bool Chance(double probability) => probability > 0 && NextDouble() < probability;

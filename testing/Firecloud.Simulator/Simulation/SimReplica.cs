@@ -1,6 +1,5 @@
-// SimReplica.cs - drives the Protocol/Replica of one simulated node, as Replica/ReplicaActor does: messages and ticks in,
-// messages out, and a sync between them that takes a while. Its mailbox is flushed after every input; what comes during a sync is
-// answered together.
+// Hosts the Replica of one simulated node, as ReplicaActor does in production, and simulates the duration of disk syncs. Output
+// is flushed after every input. Responses to requests that arrive during a sync are sent as one batch.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
@@ -13,7 +12,7 @@ internal sealed class SimReplica
     private readonly SimNode _node;
     private readonly Replica _replica;
     private long _micros;
-    private ReplicaMessage[] _unsynced = []; // for the sync under way
+    private ReplicaMessage[] _unsynced = []; // The messages that wait for the current sync to complete.
 
     public SimReplica(Simulation world, SimNode node, Configuration configuration)
     {
@@ -25,32 +24,33 @@ internal sealed class SimReplica
             MostReadElsewhere = options.LargeAbove,
             MostHeld = options.MostHeld,
             ChangeLog = options.ChangeLog,
-            NowMicros = () => _micros += 2000, // which every answer takes
+            NowMicros = () => _micros += 2000, // Each reading advances the clock by 2 ms to simulate processing time.
         };
         _replica = new Replica(configuration, node.Place, node.Store, limits, world.Random, world.Rules);
         Hub = options.Watches ? new SimHub(world, node, _replica) : null;
         if (node.Adopted.IsNewerThan(world.Group.First))
-            _replica.Learn(node.Adopted); // as a node tells it at its start
+            // A production node also passes its configuration to the replica at startup.
+            _replica.Learn(node.Adopted);
     }
 
-    /// <summary>It has something to do even if nobody asks.</summary>
+    /// <summary>Gets a value indicating whether the replica has background work, even without client requests.</summary>
     public bool IsBusy =>
         Hub is not null
         || _replica.Recovery is not null
         || _replica.OwesState
         || (_node.HasMemory && _world.Options.CompareEvery > 0);
 
-    /// <summary>Where somebody may watch.</summary>
+    /// <summary>Gets the node's watch hub, or null if the run has no watcher.</summary>
     public SimHub? Hub { get; }
 
     public uint Epoch => _replica.Epoch;
 
     public bool IsMember => _replica.IsMember;
 
-    /// <summary>Keys that had one version and two values on two replicas.</summary>
+    /// <summary>Gets the number of keys for which two replicas stored different values under the same version.</summary>
     public long Divergent => _replica.CatchUp.Divergent;
 
-    /// <returns>False for what is not a replica's message.</returns>
+    /// <returns>False if the message is not addressed to the replica.</returns>
     public bool TryHandle(object message)
     {
         if (Hub?.TryHandle(message) == true)
@@ -73,14 +73,14 @@ internal sealed class SimReplica
         Flush();
     }
 
-    /// <summary>A place asks for a page of what is here.</summary>
+    /// <summary>Handles a request for one page of a scan of the replica's records.</summary>
     public void OnScan(ScanQuestion question, int from)
     {
         _replica.OnScan(question, from);
         Flush();
     }
 
-    /// <summary>What its node knows has changed.</summary>
+    /// <summary>Passes the node's current state, reachability view and disk status to the replica.</summary>
     public void SetView(long clockMs)
     {
         _replica.Room = _node.Room;
@@ -102,7 +102,9 @@ internal sealed class SimReplica
         Flush();
     }
 
-    /// <summary>A sync that began when this many entries were written has ended; what waited for it goes out.</summary>
+    /// <summary>
+    /// Completes a sync that covers the given number of journal entries, and sends the messages that waited for it.
+    /// </summary>
     public void Synced(int written)
     {
         ((SimStore)_node.Store).Synced(written);
@@ -113,7 +115,7 @@ internal sealed class SimReplica
     private void Flush()
     {
         var output = _replica.Flush();
-        // News may lead to another output, in the same object.
+        // Copy the output, because sending a message can trigger another flush that reuses the same output object.
         var (atOnce, afterSync, mustSync) = (output.AtOnce.ToArray(), output.AfterSync.ToArray(), output.MustSync);
         Send(atOnce);
         if (!mustSync)
@@ -133,7 +135,8 @@ internal sealed class SimReplica
         _world.After(time, new SimEvent(EventKind.Synced, _node.Id, _node.Id, this, _node.Life) { Number = disk.Written });
     }
 
-    // What waited is of the epoch that it waited in.
+    // Send the waiting messages before notifying the replica, because the notification can install a new epoch and the messages
+    // belong to the old epoch.
     private void OnSynced(ReplicaMessage[] waited)
     {
         Send(waited);

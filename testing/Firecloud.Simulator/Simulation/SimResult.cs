@@ -1,4 +1,4 @@
-// SimResult.cs - how a run ended, and the report that lets somebody else see the same.
+// The result of a simulation run, and the report that is needed to reproduce it.
 using System.Text;
 using Firecloud.Protocol;
 using Firecloud.Testing.Checker;
@@ -9,25 +9,27 @@ internal enum FailureKind
 {
     None,
 
-    /// <summary>No order of the operations explains the answers.</summary>
+    /// <summary>The history of client operations is not linearizable.</summary>
     NotLinearizable,
 
-    /// <summary>Somebody was told a value long after it had expired.</summary>
+    /// <summary>An operation returned a value that had already expired according to every node's clock.</summary>
     Late,
 
-    /// <summary>Somebody who watches was not told something, or in the wrong order.</summary>
+    /// <summary>A watcher missed a change or received changes out of order.</summary>
     Missed,
 
-    /// <summary>The healthy quorum did not finish.</summary>
+    /// <summary>Operations did not complete, although a quorum was healthy.</summary>
     NotLive,
 
-    /// <summary>The product found a mistake of its own.</summary>
+    /// <summary>An internal assertion in the production code failed.</summary>
     BrokenInvariant,
 
-    /// <summary>The cluster was in a state that must never be, though all that callers were told may be right.</summary>
+    /// <summary>A cluster-wide state invariant was violated, although the results that clients received may be correct.</summary>
     BrokenState,
 
-    /// <summary>The checker gave up: not evidence for anything, so a failure.</summary>
+    /// <summary>
+    /// The linearizability checker reached its limit without a verdict. This counts as a failure, because the run proves nothing.
+    /// </summary>
     Undecided,
 }
 
@@ -39,7 +41,10 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
 
     public bool IsOk => Failure == FailureKind.None;
 
-    /// <summary>What a planted bug is to be noticed by; that it stops the store would be too cheap.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the failure counts as the detection of a mutant. Liveness failures do not count, because
+    /// only safety violations show that a rule is necessary.
+    /// </summary>
     public bool ShowsTrap =>
         Failure
             is FailureKind.NotLinearizable
@@ -49,11 +54,12 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
                 or FailureKind.Missed;
 
     /// <summary>
-    /// The same without the invariants of state: some answer is wrong, or the product found the mistake itself.
+    /// Gets a value indicating whether a mutant was detected without the cluster-wide state invariants, through a wrong client
+    /// result or an assertion in the production code.
     /// </summary>
     public bool CallersSeeTrap => ShowsTrap && Failure != FailureKind.BrokenState;
 
-    /// <summary>How a run ended.</summary>
+    /// <summary>Evaluates a completed simulation run for safety and liveness violations.</summary>
     public static SimResult Of(Simulation world, string? broken, bool healed)
     {
         if (broken is not null)
@@ -66,14 +72,16 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
         return world.NotLive() is { } late ? result with { Failure = FailureKind.NotLive, Why = late } : result;
     }
 
-    /// <summary>Whether some order explains what these were told.</summary>
+    /// <summary>
+    /// Checks the given operations for linearizability and expired reads, and reports any violated state invariant.
+    /// </summary>
     public static SimResult Of(Simulation world, IReadOnlyList<Asked> asked)
     {
         var verdict = LinearizabilityChecker.Check(SimHistory.Of(world, asked), Quick).Verdict;
         if (verdict == Verdict.Undecided)
         {
-            // The search grows with the calls of which nobody knows whether they took effect. Of most the world does know that
-            // they did not.
+            // The search grows with the number of operations whose outcome is unknown. Retry without the operations that the
+            // simulator knows were never sent to a replica.
             var mayCount = asked.Where(a => HasAnswer(a) || a.Ids.Any(id => world.Invariants?.HasWritten(id) != false)).ToList();
             verdict = LinearizabilityChecker.Check(SimHistory.Of(world, mayCount), Quick).Verdict;
         }
@@ -87,7 +95,7 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
         if (late is not null)
             failure = FailureKind.Late;
         var state = world.Invariants is { Broken: { } which }
-            ? $"{which} did not hold, first at {world.BrokenAtMs} ms: {world.Invariants.What}"
+            ? $"Invariant {which} was first violated at {world.BrokenAtMs} ms: {world.Invariants.What}"
             : null;
         if (failure == FailureKind.None && state is not null)
             failure = FailureKind.BrokenState;
@@ -99,7 +107,10 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
 
     private static bool HasAnswer(Asked asked) => asked.HasReturned && asked.Result.Kind != ResultKind.Unknown;
 
-    /// <summary>Seed, options and the shortest history that shows it.</summary>
+    /// <summary>
+    /// Returns a report with the seed, the run configuration and the history. A non-linearizable history is reduced to a minimal
+    /// counterexample.
+    /// </summary>
     public string Report()
     {
         var text = new StringBuilder();
@@ -125,24 +136,26 @@ internal sealed record SimResult(Simulation World, FailureKind Failure, string? 
 
 internal sealed partial class Simulation
 {
-    /// <summary>What the healthy quorum left undone, or null.</summary>
+    /// <summary>
+    /// Returns a description of the liveness violation, or null if the healthy quorum completed all of its work.
+    /// </summary>
     public string? NotLive()
     {
         if (!_faults.CanBeLive || !HasHealthyQuorum)
             return null;
         if (_workload.Unfinished is { } call)
-            return $"{call.Asked} has no answer {PatienceMs} ms after the healing.";
+            return $"{call.Asked} did not complete within {PatienceMs} ms after the cluster healed.";
         if (!_workload.IsFinished)
-            return "The world stood still before all was asked.";
+            return "The simulation ended before all operations were submitted.";
         if (Watcher is { IsDone: false })
-            return "A watcher never knew what is there.";
+            return "The watcher never caught up with the final values of the keys.";
         if (Options.HealthyMs > 0 && _workload.Asked.FirstOrDefault(a => a.TookMs > Options.HealthyMs) is { } slow)
         {
-            return $"{slow}: it took {slow.TookMs} ms where nothing ever went wrong.";
+            return $"{slow}: the operation took {slow.TookMs} ms, which exceeds the latency limit of a fault-free run.";
         }
         var refused = _workload.Asked.FirstOrDefault(a =>
             a is { MustBeDone: true, AskedAgain: false } && a.Result.Kind != ResultKind.Done
         );
-        return refused is null ? null : $"{refused}, although a quorum is healthy.";
+        return refused is null ? null : $"{refused}: the operation did not succeed, although a quorum is healthy.";
     }
 }

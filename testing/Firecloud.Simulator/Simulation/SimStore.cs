@@ -1,7 +1,7 @@
-// SimStore.cs - a store whose disk can be pulled out: what was written since the last sync is lost with a crash.
+// A simulated durable store that loses all unsynced writes in a crash.
 //
-// A journal of everything written, with the length that is synced; a crash builds the real memory store anew from the synced
-// part. Runs are short, so the journal may be kept whole.
+// The store keeps a journal of all writes and the length of its synced prefix. After a crash, it rebuilds a MemoryRecordStore
+// from that prefix. The journal is never truncated otherwise, because simulation runs are short.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 
@@ -26,7 +26,10 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
     private MemoryRecordStore _store = InMemory(shards, members, rules);
     private int _synced;
 
-    /// <summary>A store that checks the invariants of state, but for one whose rule is left out.</summary>
+    /// <summary>
+    /// Creates an in-memory store. The store asserts that no record is above the promised ballot, unless a mutant disables that
+    /// rule.
+    /// </summary>
     public static MemoryRecordStore InMemory(int shards, int members, Rules rules) =>
         new(shards, members) { MayOutrankPromises = !rules.HearingPromises };
 
@@ -48,7 +51,7 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
 
     public bool IsDirty => _synced < _journal.Count;
 
-    /// <summary>Entries written so far: what a sync that begins now will cover.</summary>
+    /// <summary>Gets the number of journal entries written so far, which a sync that starts now will cover.</summary>
     public int Written => _journal.Count;
 
     public StoredRecord Get(int shard, Key key) => _store.Get(shard, key);
@@ -114,11 +117,11 @@ internal sealed class SimStore(int shards, int members, Rules rules) : IRecordSt
         return true;
     }
 
-    /// <summary>A sync that began when <paramref name="written"/> entries were written has ended.</summary>
+    /// <summary>Marks the first <paramref name="written"/> journal entries as durable.</summary>
     public void Synced(int written) => _synced = Math.Max(_synced, written);
 
-    /// <summary>Power is lost.</summary>
-    /// <returns>True when something was.</returns>
+    /// <summary>Simulates a power failure by discarding all unsynced writes.</summary>
+    /// <returns>True if any write was lost.</returns>
     public bool Crash()
     {
         if (!IsDirty)

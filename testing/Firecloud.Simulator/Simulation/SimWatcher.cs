@@ -1,5 +1,5 @@
-// SimWatcher.cs - somebody who watches all keys, at one node after the other, as the client library does. In the end he has to
-// know what is there.
+// A simulated client that watches all keys and fails over between nodes, as the client library does. At the end of the run, the
+// values that it has received must match the stored values.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
@@ -10,29 +10,30 @@ internal sealed class SimWatcher(Simulation world)
     private const int PatienceMs = 4000;
     private const int QuietMs = 5000;
     private const int MostDoubts = 3;
-    private const int SilentMs = 2500; // a node says something every two seconds
+    private const int SilentMs = 2500; // A node responds to a watch request at least every two seconds.
 
-    private readonly Dictionary<Key, (EntryVersion Version, string Value)> _known = []; // also of what was removed
+    // The latest known state of each key, including deleted keys.
+    private readonly Dictionary<Key, (EntryVersion Version, string Value)> _known = [];
     private readonly HashSet<Key> _toRead = [];
     private readonly WatchReader _reader = new(new WatchQuestion([], 0, 0, null), world.Rules);
     private int _at = -1;
     private int _life;
     private bool _isListing;
-    private long _heardMs = -SilentMs; // from the node where he is
-    private int _reads; // those of an earlier node, or an earlier try, count no more
+    private long _heardMs = -SilentMs; // The time of the last response from the current node.
+    private int _reads; // Incremented to ignore the results of reads that were started earlier or at another node.
     private int _doubts;
     private int _questions;
     private long _askedMs = -1;
     private long _quietSinceMs = -1;
-    private List<Key>? _truth; // keys that still have to be compared
+    private List<Key>? _truth; // The keys that the final verification has not compared yet.
 
-    /// <summary>What he was not told, or told wrongly; null where all is well.</summary>
+    /// <summary>Gets a description of the first missed or incorrect notification, or null if there was none.</summary>
     public string? Wrong { get; private set; }
 
-    /// <summary>He has compared what he knows with what is there.</summary>
+    /// <summary>Gets a value indicating whether the watcher has verified that its known values match the stored values.</summary>
     public bool IsDone { get; private set; }
 
-    /// <summary>Gaps that he was told of.</summary>
+    /// <summary>Gets the number of gap events that the watcher has received.</summary>
     public int Gaps { get; private set; }
 
     private bool IsTold => world.NowMs - _heardMs < SilentMs;
@@ -55,7 +56,7 @@ internal sealed class SimWatcher(Simulation world)
             Ask();
     }
 
-    /// <summary>A node answers; only the last question counts.</summary>
+    /// <summary>Handles a node's response to a watch request. Responses to all but the latest request are ignored.</summary>
     public void OnAnswer(int question, object answer)
     {
         if (_askedMs < 0 || question != _questions)
@@ -67,7 +68,7 @@ internal sealed class SimWatcher(Simulation world)
             return;
         }
         world.Log?.Add(
-            $"{world.NowMs, 7} told: {string.Join(' ', told.States.Select(s => $"{s.Key}={PacketText.Value(s.Value)}"))} {told}"
+            $"{world.NowMs, 7} watcher received: {string.Join(' ', told.States.Select(s => $"{s.Key}={PacketText.Value(s.Value)}"))} {told}"
         );
         _heardMs = world.NowMs;
         world.Invariants?.Sent(told);
@@ -86,7 +87,7 @@ internal sealed class SimWatcher(Simulation world)
             Read();
     }
 
-    // Whoever comes to another node, or finds that his own was away, goes on there.
+    // Connects to a random running node and resumes the watch there.
     private void Move()
     {
         var up = world.Nodes.Where(n => n.IsUp && n.Place >= 0 && (!world.IsHealed || world.Workload.Healthy[n.Id])).ToArray();
@@ -109,7 +110,7 @@ internal sealed class SimWatcher(Simulation world)
     private void Read()
     {
         _reads++;
-        _truth = null; // what was under way for it counts no more
+        _truth = null; // Cancel the final verification, because the results of its pending reads are now ignored.
         foreach (var key in _toRead.ToArray())
             Get(key, _reads, OnRead);
     }
@@ -129,14 +130,15 @@ internal sealed class SimWatcher(Simulation world)
     private void Learn(Key key, EntryVersion version, byte[]? value)
     {
         if (_known.TryGetValue(key, out var known) && !version.IsNone && version < known.Version)
-            Wrong ??= $"A watcher was told {key} at {version} after {known.Version}.";
+            Wrong ??= $"The watcher received version {version} of key {key} after the newer version {known.Version}.";
         world.Log?.Add($"{world.NowMs, 7} watcher knows {key}={PacketText.Value(value)} at {version}");
         if (known.Value != PacketText.Value(value))
             _quietSinceMs = -1;
         _known[key] = (version, PacketText.Value(value));
     }
 
-    // What is there is read twice: the first time may decide what was under way, and that is told, too.
+    // The final verification reads every key twice, because the first read can complete an undecided write, which causes another
+    // notification.
     private void Compare()
     {
         if (_quietSinceMs < 0)
@@ -158,17 +160,18 @@ internal sealed class SimWatcher(Simulation world)
             return;
         if (!IsTold)
         {
-            _truth = null; // it took long: once more
+            _truth = null; // The node has been silent for too long, so restart the verification.
             return;
         }
         var (version, value) = _known.GetValueOrDefault(key, (EntryVersion.None, "-"));
         if (value != PacketText.Value(result.Value))
         {
-            // This very read may have decided a write that was under way; then he is told in a moment.
+            // This read may itself have completed an undecided write, whose notification is still to come. Report an error only
+            // after repeated mismatches.
             (_truth, _quietSinceMs) = (null, -1);
             if (++_doubts == MostDoubts)
                 Wrong ??=
-                    $"A watcher knows {key} as {value} at {version}; it is {PacketText.Value(result.Value)} at {result.Version}.";
+                    $"The watcher's last value of key {key} is {value} at version {version}, but the stored value is {PacketText.Value(result.Value)} at version {result.Version}.";
             return;
         }
         _truth.Remove(key);
@@ -190,7 +193,7 @@ internal sealed class SimWatcher(Simulation world)
                 world.After(StepMs, new SimEvent(EventKind.WatchAgain, 0, 0, (Action)Again, -1));
         }
 
-        // A client asks another node.
+        // Retries a failed read at a newly chosen node, as the client library does.
         void Again()
         {
             if (reads != _reads)

@@ -1,12 +1,13 @@
-// Simulation.cs - four nodes, their clients and the network between them, on virtual time, from one seed.
+// A deterministic simulation of a cluster, its clients and its network in virtual time.
 //
-// WHAT     the real Protocol classes and the real batching; a network that loses, repeats, delays and reorders (SimNetwork);
-//          crashes, pauses, lost memory, unsynced disks, wrong beliefs about who can be reached (FaultInjector); callers with
-//          time-outs
-//          and second tries (Workload). Then everything stops but a healthy quorum, which has to finish all that is under way.
-// CHECKS   the history with the linearizability checker, every invariant of the product, and that the healthy quorum finished.
-// REPLAY   all chance comes from SimRandom and all time from the queue: one seed, one run. TraceHash says whether two were the
-//          same.
+// The simulation runs the production protocol classes and batching. SimNetwork loses, duplicates, delays and reorders messages.
+// FaultInjector adds crashes, pauses, state loss, lost unsynced writes and failure-detector errors. Workload adds clients that
+// time out and retry. At the end of a run, the faults stop and a healthy quorum must complete all pending operations.
+//
+// Each run checks linearizability, all invariants and liveness.
+//
+// All randomness comes from SimRandom and all time comes from the event queue, so a seed always produces the same run. Compare
+// TraceHash to verify that two runs were identical.
 using System.Collections.Concurrent;
 using Firecloud.Protocol;
 
@@ -16,13 +17,17 @@ internal sealed partial class Simulation
 {
     public const int MaxPlaces = Votes.MaxMembers + Spares + 2;
 
-    /// <summary>Machines that an operator may add, where members change.</summary>
+    /// <summary>The number of spare nodes that an operator can add in runs with membership changes.</summary>
     private const int Spares = 2;
 
-    /// <summary>After the healing everything has to end within this time.</summary>
+    /// <summary>
+    /// The time, in virtual milliseconds, within which all operations must complete after the cluster has healed.
+    /// </summary>
     private const int PatienceMs = 30_000;
 
-    /// <summary>Runs have some thousand events. One with so many goes round in circles.</summary>
+    /// <summary>
+    /// The number of events after which a run is considered to be in an infinite loop. A normal run has a few thousand events.
+    /// </summary>
     private const int MostEvents = 3_000_000;
 
     private static readonly ConcurrentDictionary<string, Configuration> Configurations = [];
@@ -34,14 +39,14 @@ internal sealed partial class Simulation
     private ulong _order;
     private long _healedAtMs = -1;
 
-    /// <summary>The world of a seed.</summary>
-    /// <param name="seed">All chance comes from it.</param>
-    /// <param name="swarm">The kind of world; the seed's own where null.</param>
-    /// <param name="rules">The protocol's where null.</param>
+    /// <summary>Creates a simulation run whose configuration is generated from a seed.</summary>
+    /// <param name="seed">The seed that determines all random choices of the run.</param>
+    /// <param name="swarm">The swarm (family of run configurations) to use, or null to select it from the seed.</param>
+    /// <param name="rules">The protocol rules to use, or null for the unmodified protocol.</param>
     public Simulation(ulong seed, Swarm? swarm = null, Rules? rules = null)
         : this(seed, new SimRandom(seed), null, swarm ?? Swarm.Of(seed), rules) { }
 
-    /// <summary>A world made by hand.</summary>
+    /// <summary>Creates a simulation run with an explicit configuration.</summary>
     public Simulation(ulong seed, SimOptions options, Rules? rules = null)
         : this(seed, new SimRandom(seed), options, Swarm.Broad, rules) { }
 
@@ -91,46 +96,55 @@ internal sealed partial class Simulation
     public SimOptions Options { get; }
     public Rules Rules { get; }
 
-    /// <summary>The first one.</summary>
+    /// <summary>Gets the initial cluster configuration.</summary>
     public Configuration Configuration { get; }
 
-    /// <summary>Who is member, and was.</summary>
+    /// <summary>Gets the current and past membership of the cluster.</summary>
     public SimGroup Group { get; }
 
-    /// <summary>How many nodes there are; their places come first, then those of clients.</summary>
+    /// <summary>
+    /// Gets the number of nodes, including spare nodes. Nodes have the lowest endpoint indexes, followed by clients.
+    /// </summary>
     public int Members => Options.Votes.Length + (Options.Changes ? Spares : 0);
 
     public CoordinatorLimits Limits { get; }
     public SimNetwork Network { get; }
 
-    /// <summary>What has to hold at every moment; null where a test wants only what callers see.</summary>
+    /// <summary>
+    /// Gets the checker for cluster-wide state invariants, or null if a test checks only the results that clients observe.
+    /// </summary>
     public StateInvariants? Invariants { get; init; }
     public Key[] Keys { get; }
     public SimNode[] Nodes { get; }
     public ISimPlace[] Places { get; }
     public Workload Workload => _workload;
 
-    /// <summary>Null where nobody watches.</summary>
+    /// <summary>Gets the simulated watcher, or null if the run has none.</summary>
     public SimWatcher? Watcher { get; }
 
-    /// <summary>From here on a healthy quorum has to finish everything.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the fault phase has ended, after which the healthy quorum must complete all operations.
+    /// </summary>
     public bool IsHealed => _healedAtMs >= 0;
 
     public long NowMs { get; private set; }
 
     /// <summary>
-    /// The true time as wall clocks have it; each of theirs is wrong by up to <see cref="SimOptions.ClockSkew"/>.
+    /// Gets the exact wall-clock time, in milliseconds. Each node's wall clock differs from it by up to
+    /// <see cref="SimOptions.ClockSkew"/>.
     /// </summary>
     public long WallMs => WallAtStart + NowMs;
 
     public const long WallAtStart = 1_000_000_000;
     public long Events { get; private set; }
 
-    /// <summary>When the first of <see cref="Invariants"/> did not hold any more; -1 where all did.</summary>
+    /// <summary>
+    /// Gets the virtual time, in milliseconds, of the first violation of <see cref="Invariants"/>, or -1 if there was none.
+    /// </summary>
     public long BrokenAtMs { get; private set; } = -1;
     public ulong TraceHash { get; private set; } = 14695981039346656037UL;
 
-    /// <summary>Every event as a line, where wanted.</summary>
+    /// <summary>Gets the list that receives one line per event, or null to disable logging.</summary>
     public List<string>? Log { get; init; }
 
     public SimResult Run()
@@ -152,21 +166,23 @@ internal sealed partial class Simulation
 
     public void After(long delay, in SimEvent what)
     {
-        // Where order is not promised, events of one moment come in any order. A healthy link promises it.
+        // Events with the same timestamp run in random order, unless the network is healthy or guarantees FIFO delivery.
         var tie = Options.Fifo || Network.IsHealthy ? ++_order : Random.NextUInt64();
         _queue.Enqueue(what, (ulong)(NowMs + delay) << 24 | tie & 0xFFFFFF);
     }
 
-    /// <param name="delay">Until it comes.</param>
-    /// <param name="packet">The message.</param>
-    /// <param name="life">The life of the receiver that it is for, or <see cref="Packet.AnyLife"/>.</param>
+    /// <param name="delay">The time until delivery, in virtual milliseconds.</param>
+    /// <param name="packet">The packet to deliver.</param>
+    /// <param name="life">
+    /// The incarnation of the receiver to which the packet is addressed, or <see cref="Packet.AnyLife"/>.
+    /// </param>
     public void DeliverAfter(long delay, Packet packet, int life) =>
         After(delay, new SimEvent(EventKind.Deliver, packet.From, packet.To, packet.Message, life) { Epoch = packet.Epoch });
 
     public void Completed(SimCall call, in OperationResult result)
     {
         Log?.Add(
-            $"{NowMs, 7} {call.Asked.Number} told at {call.Place}: {result.Kind} {result.Outcome} {PacketText.Value(result.Value)} "
+            $"{NowMs, 7} {call.Asked.Number} completed at {call.Place}: {result.Kind} {result.Outcome} {PacketText.Value(result.Value)} "
                 + $"{result.Version} {result.Reason}"
         );
         Note((ulong)call.Asked.Number << 8 | (ulong)result.Kind);
@@ -175,7 +191,9 @@ internal sealed partial class Simulation
 
     public void NoticeLinksSoon() => _faults.NoticeLinks();
 
-    /// <summary>Some node may know less than before.</summary>
+    /// <summary>
+    /// Checks that every quorum still stores all chosen versions. Call this method after a node may have lost data.
+    /// </summary>
     public void CheckMemories()
     {
         var configuration = Group.Newest.Configuration;
@@ -186,7 +204,7 @@ internal sealed partial class Simulation
         );
     }
 
-    /// <summary>An operator starts a new machine.</summary>
+    /// <summary>Schedules the start of a new member, as an operator would start it.</summary>
     public void StartSoon(SimNode node, ConfigurationRecord record)
     {
         node.Invite(record);
@@ -194,7 +212,7 @@ internal sealed partial class Simulation
             After(1 + Random.Next(200), new SimEvent(EventKind.Restart, node.Id, node.Id, null, node.Life));
     }
 
-    /// <summary>A node finds that it is no member any more.</summary>
+    /// <summary>Shuts down a node that has learned that it is no longer a member.</summary>
     public void Remove(SimNode node)
     {
         node.Crash();
@@ -202,33 +220,39 @@ internal sealed partial class Simulation
         _faults.NoticeLinks();
     }
 
-    /// <summary>Members greet each other when their configuration changes.</summary>
+    /// <summary>
+    /// Schedules a prompt view update at every endpoint, which simulates the heartbeats that members send after a configuration
+    /// change.
+    /// </summary>
     public void NoticeSoon()
     {
         foreach (var place in Places)
             After(1 + Random.Next(10), new SimEvent(EventKind.NoticeLinks, place.Id, place.Id, null, -1));
     }
 
-    /// <summary>What this place would find if it looked at its links now.</summary>
+    /// <summary>Returns the bit mask of the voting members that the endpoint can actually reach now.</summary>
     public uint TrueView(int place)
     {
         var configuration = Places[place].Configuration;
         return Group.Places(configuration, Reaches);
 
-        // A node of another epoch answers none of this one's questions.
+        // A node in a different epoch counts as unreachable for other nodes, because it does not respond to their requests.
         bool Reaches(SimNode node) =>
             node is { IsUp: true, HasMemory: true }
             && (place >= Members || node.Configuration.Epoch == configuration.Epoch)
             && (node.Id == place || Network.IsUpBothWays(place, node.Id));
     }
 
-    /// <summary>Members whose disk has no room for new values, as a node would know.</summary>
+    /// <summary>Returns the bit mask of the members in the node's configuration whose disks are full.</summary>
     public uint FullDisks(SimNode node) => Group.Places(node.Configuration, n => n.Room.IsFull);
 
-    /// <summary>False where a step that was under way at the healing has left the healthy nodes without a quorum.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the healthy nodes still form a quorum. A membership change that completes after the
+    /// cluster has healed can make this false.
+    /// </summary>
     public bool HasHealthyQuorum { get; private set; } = true;
 
-    /// <summary>Another configuration holds somewhere.</summary>
+    /// <summary>Re-evaluates <see cref="HasHealthyQuorum"/> after a node has installed a new configuration.</summary>
     public void ConfigurationChanged() => HasHealthyQuorum &= _healedAtMs < 0 || Group.IsQuorum(n => _workload.Healthy[n.Id]);
 
     private static Configuration Configure(SimOptions options) =>
@@ -257,14 +281,14 @@ internal sealed partial class Simulation
             return true;
         }
         if (++Events > MostEvents)
-            throw new InvalidOperationException($"{MostEvents} events, and no end.");
+            throw new InvalidOperationException($"The simulation did not finish within {MostEvents} events. The nodes may be in a message loop.");
         Note((ulong)NowMs << 16 | (ulong)what.Kind << 8 | (uint)(what.From << 4) | (uint)what.To);
         Log?.Add($"{NowMs, 7} {Describe(what)}");
         Happen(what, place);
         if (BrokenAtMs < 0 && Invariants?.Broken is { } broken)
         {
             BrokenAtMs = NowMs;
-            Log?.Add($"{NowMs, 7} {broken} does not hold: {Invariants.What}");
+            Log?.Add($"{NowMs, 7} invariant {broken} is violated: {Invariants.What}");
         }
         return true;
     }
@@ -324,7 +348,9 @@ internal sealed partial class Simulation
         }
     }
 
-    /// <summary>A place looks at its links, and hears what the others know of the configuration: greetings tell both.</summary>
+    /// <summary>
+    /// Simulates a heartbeat exchange, which updates the endpoint's view of reachability and sends it any newer configuration.
+    /// </summary>
     public void Greet(ISimPlace place)
     {
         if (!place.IsUp)

@@ -1,5 +1,5 @@
-// SimulationProgram.cs - what scripts/sim.sh runs: one seed again, or many new ones on all cores. The script has checked the
-// arguments.
+// The entry point of scripts/sim.sh, which validates the arguments. Replays one seed, or runs many new seeds in parallel on all
+// cores.
 using System.Diagnostics;
 using System.Globalization;
 
@@ -52,7 +52,7 @@ internal static class SimulationProgram
     {
         var watch = Stopwatch.StartNew();
         var (begun, failed, events, told) = (0L, 0L, 0L, TimeSpan.Zero);
-        Console.WriteLine($"Seeds from {first} on {Environment.ProcessorCount} cores.");
+        Console.WriteLine($"Running seeds starting at {first} on {Environment.ProcessorCount} cores.");
         Parallel.For(0, Environment.ProcessorCount, core =>
         {
             while (watch.Elapsed < time)
@@ -79,7 +79,9 @@ internal static class SimulationProgram
             );
     }
 
-    /// <summary>Within how many schedules each planted bug shows itself as a wrong history or a broken invariant.</summary>
+    /// <summary>
+    /// Prints, for each mutant, after how many seeds it is detected by a wrong client result and by a violated state invariant.
+    /// </summary>
     private static int Measure(Trap only, ulong most)
     {
         var traps = only == Trap.None ? Trap.All : [only];
@@ -87,7 +89,7 @@ internal static class SimulationProgram
         {
             var states = Scripts.Play(script, Trap.Named(Scripts.TrapOf(script)).Make()).World.Invariants!;
             Console.WriteLine(
-                $"directed, {script}: state {Listed(Enum.GetValues<StateInvariant>().Where(i => !states.Holds(i)).ToList())}"
+                $"script {script}: violated invariants: {Listed(Enum.GetValues<StateInvariant>().Where(i => !states.Holds(i)).ToList())}"
             );
         }
         Parallel.ForEach(traps, trap =>
@@ -101,7 +103,7 @@ internal static class SimulationProgram
                 if (result.World.Invariants!.Broken is { } broken && states.Count < 5)
                     states.Add($"{seed + 1} {broken}");
             }
-            Console.WriteLine($"{trap.Name}: callers {Listed(told)}; state {Listed(states)}");
+            Console.WriteLine($"{trap.Name}: detected by clients: {Listed(told)}; detected by invariants: {Listed(states)}");
         });
         return 0;
     }

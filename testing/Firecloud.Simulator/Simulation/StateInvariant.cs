@@ -1,42 +1,45 @@
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>The names of what is checked.</summary>
+/// <summary>The cluster-wide invariants that the simulator checks during a run.</summary>
 internal enum StateInvariant
 {
-    /// <summary>No record lies above its shard's promise (section 3).</summary>
+    /// <summary>No replica stores a record whose ballot is higher than the replica's promised ballot for the shard.</summary>
     RecordsAreBelowPromises,
 
-    /// <summary>A member that has answered a ballot answers no lower one, but in a later life (section 4).</summary>
+    /// <summary>Within one incarnation, a member that has acknowledged a ballot never acknowledges a lower ballot.</summary>
     PromisesAreKept,
 
-    /// <summary>One version is one record, wherever it is found (section 3).</summary>
+    /// <summary>All records that have the same version are identical, on every replica and in every message.</summary>
     OneRecordPerVersion,
 
     /// <summary>
-    /// A ballot is used by who took it, and its round is little above those of the shard's earlier ones (section 5).
+    /// A coordinator uses only its own ballots, and a new ballot's round is only slightly higher than the shard's earlier rounds.
     /// </summary>
     BallotsAreInBounds,
 
     /// <summary>
-    /// A quorum that answers a Lookup knows every chosen version of a lower ballot, also one that is chosen later (section 5).
+    /// Every quorum that responds to a Prepare knows every chosen version of a lower ballot, including versions that are chosen
+    /// later.
     /// </summary>
     LookupsMissNothing,
 
-    /// <summary>What an owner or a reader calls chosen is chosen (sections 5 and 6).</summary>
+    /// <summary>Every version that a coordinator reports as chosen has actually been chosen.</summary>
     ChosenIsChosen,
 
-    /// <summary>A request is decided once (section 6): no two chosen records know it by two versions.</summary>
+    /// <summary>
+    /// Each request takes effect at most once, so no two chosen records list the same request ID with different versions.
+    /// </summary>
     RequestsAreDecidedOnce,
 
-    /// <summary>Every member has accepted a tombstone that is dropped (section 8).</summary>
+    /// <summary>A tombstone is purged only after every member has accepted it.</summary>
     DroppedIsAcceptedByAll,
 
-    /// <summary>Once a key's tombstone is dropped, nobody holds what was before it any more (section 8).</summary>
+    /// <summary>After a key's tombstone has been purged, no member returns an older version of that key.</summary>
     NothingDroppedComesBack,
 
-    /// <summary>No quorum of members lacks a chosen version, after crashes and recoveries (section 7).</summary>
+    /// <summary>Every quorum retains every chosen version or a newer one, even after crashes and recoveries.</summary>
     NothingChosenIsLost,
 
-    /// <summary>No owner expires a lease before its duration has elapsed since the call that requested it (section 11).</summary>
+    /// <summary>No owner expires a lease before the lease's duration has elapsed since the client requested it.</summary>
     LeasesLastTheirDuration,
 }

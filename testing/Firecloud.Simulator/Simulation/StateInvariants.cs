@@ -1,25 +1,28 @@
-// StateInvariants.cs - what has to hold of the whole cluster at every moment, whatever callers are told in the end.
+// Checks cluster-wide invariants continuously, independently of the results that clients receive.
 //
-// The state of a distributed store is what its members have said: an answer can't be taken back. So this looks at every message
-// as it is sent, and at members' memories when these may have become less. It knows no simulator: whatever drives the protocol
-// can feed it.
+// A response cannot be revoked once it is sent, so the checker inspects every message at send time. It inspects the members'
+// stores only when data may have been lost. The checker does not depend on the simulator, so any host of the protocol can use it.
 //
-// COUNTING  a version is chosen once some coordinator could count a quorum of answers for it (protocol.md section 4), whichever
-//           answers come, so the rules must hold for every such choice. AnswerCount finds out whether there is one.
-// COSTS     a few comparisons per item of a message: nothing here goes through all keys or all members' records but after a loss.
-// RESULT    Broken: the first invariant that did not hold. The run goes on, so that a wrong history can be shown beside it.
+// A version counts as chosen as soon as any subset of the sent responses could form a quorum, because the invariants must hold
+// whichever responses arrive.
+//
+// The cost is a few comparisons per message item. The run continues after a violation, so that the report can also show a
+// non-linearizable history.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <param name="configurationOf">The configuration of an epoch in which somebody has sent something.</param>
+/// <param name="configurationOf">A function that returns the configuration of any epoch in which a message was sent.</param>
 internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 {
-    /// <summary>Ballots that coordinators may take one after the other, and lose before they have sent anything.</summary>
+    /// <summary>
+    /// The maximum number of consecutive ballot rounds that coordinators may acquire and lose without sending any message.
+    /// </summary>
     private const ulong MostUnseen = 100;
 
     private readonly InternedLives _lives = new(Votes.MaxMembers);
-    private readonly Dictionary<ulong, List<Question?>> _questions = []; // by coordinator's boot, then by round
+    // Indexed by the coordinator's boot ID and then by the quorum call number.
+    private readonly Dictionary<ulong, List<Question?>> _questions = [];
     private readonly ShardSeen?[] _shards = new ShardSeen?[configurationOf(Configuration.FirstEpoch).Shards];
     private readonly Dictionary<RequestId, EntryVersion> _decided = [];
     private readonly HashSet<RequestId> _written = [];
@@ -30,21 +33,22 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     /// <summary>Returns true if a request is for a lease that, measured from when the client sent it, has not ended.</summary>
     public Predicate<RequestId> IsLeaseRunning { get; init; } = _ => false;
 
-    /// <summary>The first that did not hold, or null.</summary>
+    /// <summary>Gets the first invariant that was violated, or null if all invariants hold.</summary>
     public StateInvariant? Broken { get; private set; }
 
-    /// <summary>Whether one of them held so far.</summary>
+    /// <summary>Returns true if the given invariant has not been violated so far.</summary>
     public bool Holds(StateInvariant which) => (_broken >> (int)which & 1) == 0;
 
     /// <summary>
-    /// Whether any record with this request's writing was ever sent to a replica: without, it has had no effect.
+    /// Returns true if a record written by the request was ever sent to a replica. Otherwise the request cannot have taken
+    /// effect.
     /// </summary>
     public bool HasWritten(RequestId request) => _written.Contains(request);
 
-    /// <summary>What was seen then.</summary>
+    /// <summary>Gets the details of the first violation, or null if all invariants hold.</summary>
     public string? What { get; private set; }
 
-    /// <summary>Requests may name versions of rounds up to this one: after a restore (section 8).</summary>
+    /// <summary>Allows ballot rounds up to the given value in every shard, because restoring a backup skips rounds.</summary>
     public void RaiseRounds(ulong round)
     {
         for (var shard = 0; shard < _shards.Length; shard++)
@@ -52,12 +56,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     }
 
     /// <summary>
-    /// A replica begins to send what waited for one sync: to one coordinator after the other, for each in the order in which it
-    /// was answered.
+    /// Marks the start of one output batch of a replica. Within a batch, responses are grouped by coordinator, so they are in
+    /// processing order only per coordinator.
     /// </summary>
     public void BeginOutput() => _output++;
 
-    /// <summary>A message leaves its sender.</summary>
+    /// <summary>Checks a message at the time it is sent.</summary>
     public void Sent(object message)
     {
         switch (message)
@@ -65,7 +69,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             case ReplicaRequest m:
                 if (m != _last)
                     OnRequest(_last = m);
-                break; // the same goes to every member
+                break; // The same request object is sent to every member, so it is checked only once.
             case ReplicaAnswer m:
                 OnAnswer(m);
                 break;
@@ -84,10 +88,15 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         }
     }
 
-    /// <summary>Members' memories may know less than before: every quorum of them must still know what was chosen.</summary>
-    /// <param name="voters">Who votes, also if it is down now. Bit i is member i.</param>
-    /// <param name="votes">Of the newest configuration.</param>
-    /// <param name="held">The version that a member holds of a key.</param>
+    /// <summary>
+    /// Checks that every quorum still stores each key's latest chosen version. Call this method after a member may have lost
+    /// data.
+    /// </summary>
+    /// <param name="voters">
+    /// The bit mask of the members that have complete state, including members that are currently down.
+    /// </param>
+    /// <param name="votes">The votes of the latest configuration.</param>
+    /// <param name="held">A function that returns the stored version for a member, a shard and a key.</param>
     public void CheckMemories(uint voters, Votes votes, Func<int, int, Key, EntryVersion> held)
     {
         for (var shard = 0; shard < _shards.Length; shard++)
@@ -105,7 +114,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
                         lacking |= 1u << member;
                 }
                 if (votes.IsQuorum(lacking))
-                    Break(StateInvariant.NothingChosenIsLost, $"{key.Key} at {newest.Version}: lacking at {lacking:b}");
+                    Break(StateInvariant.NothingChosenIsLost, $"chosen version {newest.Version} of key {key.Key} is missing on the quorum with member mask {lacking:b}");
             }
         }
     }
@@ -124,7 +133,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             while (rounds.Count <= place)
                 rounds.Add(null);
             if (rounds[place] is not null)
-                continue; // sent again
+                continue; // The item is a retransmission.
             var shard = Shard(item.Shard);
             var key = item.Key.Length == 0 ? null : shard.Of(item.Key);
             rounds[place] = new Question(
@@ -149,7 +158,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         {
             Break(
                 StateInvariant.BallotsAreInBounds,
-                $"{ballot} of node {request.From}; the highest round was {shard.HighestRound}"
+                $"node {request.From} used ballot {ballot}; the highest earlier round was {shard.HighestRound}"
             );
         }
         shard.HighestRound = Math.Max(shard.HighestRound, ballot.Round);
@@ -162,19 +171,19 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             _written.Add(last.Id);
             var isExpiry = record.IsTombstone && !record.IsAsLeftBy(last);
             if (isExpiry && IsLeaseRunning(record.Writers.LastOrDefault(w => w.Outcome == Outcome.Applied).Id))
-                Break(StateInvariant.LeasesLastTheirDuration, $"{key.Key} expires at {record.Version}");
+                Break(StateInvariant.LeasesLastTheirDuration, $"version {record.Version} expires the lease on key {key.Key} before its duration has elapsed");
         }
         if (!shard.Written.TryGetValue(record.Version, out var written))
         {
             if (shard.Nobodys.Contains(record.Version))
-                Break(StateInvariant.ChosenIsChosen, $"{record.Version} was told for a floor before it was written");
+                Break(StateInvariant.ChosenIsChosen, $"version {record.Version} was returned as a floor before it was written");
             shard.Written.Add(record.Version, written = new Written(key, record));
         }
         else if (written.Record != record)
         {
             Break(
                 StateInvariant.OneRecordPerVersion,
-                $"{key.Key}: {PacketText.Text(written.Record)} and {PacketText.Text(record)}"
+                $"key {key.Key} has two records with the same version: {PacketText.Text(written.Record)} and {PacketText.Text(record)}"
             );
         }
         return written;
@@ -188,7 +197,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             || !AnswerCount.CanCount(written.AnswersIn(epoch), VotesOf(epoch), ofAll: true)
         )
         {
-            Break(StateInvariant.DroppedIsAcceptedByAll, $"{item.Key} at {version}");
+            Break(StateInvariant.DroppedIsAcceptedByAll, $"tombstone {version} of key {item.Key} is purged before every member has accepted it");
         }
         var key = shard.Of(item.Key);
         (key.Dropped, key.DroppedIn) = (EntryVersion.Max(key.Dropped, version), Math.Max(key.DroppedIn, epoch));
@@ -227,7 +236,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         {
             Break(
                 StateInvariant.PromisesAreKept,
-                $"member {member} answered {question.Ask} of {question.Ballot} after {answered}"
+                $"member {member} acknowledged {question.Ask} for ballot {question.Ballot} after the higher ballot {answered}"
             );
             return;
         }
@@ -245,7 +254,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             {
                 Break(
                     StateInvariant.OneRecordPerVersion,
-                    $"member {member} holds {question.Key!.Key} at {version}, which nobody wrote"
+                    $"member {member} stores version {version} of key {question.Key!.Key}, which no owner wrote"
                 );
                 return;
             }
@@ -253,17 +262,17 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             {
                 Break(
                     StateInvariant.OneRecordPerVersion,
-                    $"member {member} holds {PacketText.Text(stored.Record)}; written was {PacketText.Text(written.Record)}"
+                    $"member {member} stores {PacketText.Text(stored.Record)}, but the owner wrote {PacketText.Text(written.Record)}"
                 );
             }
             if (!stored.Heard)
                 OnAccepted(written, question.Epoch, new MemberAnswer(member, lives, default));
-            // What a member of an earlier epoch still holds counts for nobody any more.
+            // Ignore responses from epochs before the purge, because they can no longer count towards a quorum.
             if (version < question.Key!.Dropped && question.Epoch >= question.Key.DroppedIn)
             {
                 Break(
                     StateInvariant.NothingDroppedComesBack,
-                    $"member {member} holds {question.Key.Key} at {version}; dropped was {question.Key.Dropped}"
+                    $"member {member} stores version {version} of key {question.Key.Key}, although the newer tombstone {question.Key.Dropped} was purged"
                 );
             }
         }
@@ -273,7 +282,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         {
             Break(
                 StateInvariant.RecordsAreBelowPromises,
-                $"member {member} promised {question.Ballot} and holds {question.Key!.Key} at {version}"
+                $"member {member} promised ballot {question.Ballot} but stores the higher version {version} of key {question.Key!.Key}"
             );
         }
         question.Answers.Add(new MemberAnswer(member, lives, version));
@@ -281,7 +290,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             CheckLookup(question, chosen);
     }
 
-    // What is found at a quorum of a later epoch is chosen there, too.
+    // Acknowledgements are counted per epoch. A record that a quorum of a later epoch stores is also chosen.
     private void OnAccepted(Written written, uint epoch, in MemberAnswer answer)
     {
         var answers = written.AnswersIn(epoch);
@@ -297,7 +306,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
                 continue;
             Break(
                 StateInvariant.RequestsAreDecidedOnce,
-                $"{writer.Id} of {written.Key.Key} at {_decided[writer.Id]} and {writer.Version}"
+                $"request {writer.Id} on key {written.Key.Key} was applied at both version {_decided[writer.Id]} and version {writer.Version}"
             );
         }
         foreach (var lookup in written.Key.Lookups)
@@ -316,11 +325,12 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             return;
         Break(
             StateInvariant.LookupsMissNothing,
-            $"{lookup.Key.Key} under {lookup.Ballot}: a quorum does not know {chosen.Version}, which is chosen"
+            $"a quorum of responses to the Prepare of key {lookup.Key.Key} with ballot {lookup.Ballot} misses the chosen version {chosen.Version}"
         );
     }
 
-    // A gateway that is new to a coordinator may be given a floor that nothing has, and nothing may get (section 6, rule 9).
+    // A coordinator may give an unknown gateway a floor version that no record has. That version must never be assigned to a
+    // record later (see the evicted gateway rule in docs/protocol.md).
     private void OnReply(Reply reply)
     {
         var shard = Shard(reply.Shard);
@@ -330,12 +340,13 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
             OnChosen(reply.Shard, reply.Chosen);
     }
 
-    // A value keeps the version of its first write where a later owner had to write it again to have it chosen.
+    // Compare the client-visible version, because a value keeps its original version when a later owner rewrites it to get it
+    // chosen.
     private void OnWatched(WatchedState state)
     {
         var records = Shard(state.Key.Shard(_shards.Length)).Written.Values.Where(w => w.Key.Key == state.Key && w.IsDecided);
         if (!state.Version.IsNone && !records.Any(w => IsTold(w.Record)))
-            Break(StateInvariant.ChosenIsChosen, $"a watcher was told {state.Key} at {state.Version}");
+            Break(StateInvariant.ChosenIsChosen, $"a watcher received version {state.Version} of key {state.Key}, which is not chosen");
 
         bool IsTold(Record record) =>
             state.IsThere
@@ -348,7 +359,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         if (version.IsNone || version.Sequence == 0)
             return;
         if (!Shard(shard).Written.TryGetValue(version, out var written) || !written.IsDecided)
-            Break(StateInvariant.ChosenIsChosen, $"{version} in shard {shard}");
+            Break(StateInvariant.ChosenIsChosen, $"version {version} in shard {shard} was reported as chosen but is not chosen");
     }
 
     private void Break(StateInvariant which, string what)
@@ -372,7 +383,9 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 
         public Dictionary<EntryVersion, Written> Written { get; } = [];
 
-        /// <summary>Told as chosen though nobody had written them.</summary>
+        /// <summary>
+        /// Gets the versions that were returned as a floor without having been written. No record may use these versions.
+        /// </summary>
         public HashSet<EntryVersion> Nobodys { get; } = [];
 
         public Dictionary<Key, KeySeen> Keys { get; } = [];
@@ -386,28 +399,31 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
     }
 
     /// <summary>
-    /// What a member has answered in a shard. What goes out together to several coordinators is not in the order of the answers.
+    /// The ballots that a member has acknowledged in one shard. Output batches are tracked because responses to different
+    /// coordinators within one batch are not in processing order.
     /// </summary>
-    /// <param name="Life">In which life.</param>
-    /// <param name="Output">The last one with an answer.</param>
-    /// <param name="Highest">The highest ballot of all.</param>
-    /// <param name="Before">The highest of earlier outputs.</param>
-    /// <param name="Last">The last answer's.</param>
+    /// <param name="Life">The incarnation of the member that sent the acknowledgements.</param>
+    /// <param name="Output">The number of the latest output batch that contained an acknowledgement.</param>
+    /// <param name="Highest">The highest ballot that the member has acknowledged.</param>
+    /// <param name="Before">The highest ballot that the member acknowledged in earlier output batches.</param>
+    /// <param name="Last">The ballot of the most recent acknowledgement.</param>
     private readonly record struct Promise(long Life, long Output, Ballot Highest, Ballot Before, Ballot Last);
 
     private sealed class KeySeen(Key key)
     {
         public Key Key { get; } = key;
 
-        /// <summary>The newest chosen record of each ballot, in their order.</summary>
+        /// <summary>Gets the latest chosen record of each ballot, in ascending ballot order.</summary>
         public List<Record> Chosen { get; } = [];
 
         public List<Question> Lookups { get; } = [];
 
-        /// <summary>Up to here all may be forgotten: its tombstone was dropped.</summary>
+        /// <summary>
+        /// Gets or sets the version of the key's latest purged tombstone. Replicas need not retain this version or any older one.
+        /// </summary>
         public EntryVersion Dropped { get; set; }
 
-        /// <summary>In which epoch it was.</summary>
+        /// <summary>Gets or sets the epoch in which the key's latest tombstone was purged.</summary>
         public uint DroppedIn { get; set; }
 
         public void Choose(Record record)
@@ -432,7 +448,7 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
         }
     }
 
-    /// <summary>A record that an owner sent in an Accept.</summary>
+    /// <summary>A record that a shard owner sent in an Accept request, together with its acknowledgements.</summary>
     private sealed class Written(KeySeen key, Record record)
     {
         public KeySeen Key { get; } = key;
@@ -443,7 +459,10 @@ internal sealed class StateInvariants(Func<uint, Configuration> configurationOf)
 
         public bool IsChosen { get; set; }
 
-        /// <summary>With a version every earlier one of its key and ballot is, though perhaps held by nobody any more.</summary>
+        /// <summary>
+        /// Gets a value indicating whether this record or a later record of the same key and ballot is chosen. A superseded
+        /// record is decided even if no replica stores it any more.
+        /// </summary>
         public bool IsDecided =>
             IsChosen || Key.Chosen.Exists(r => r.Version > Record.Version && r.Version.Ballot == Record.Version.Ballot);
 

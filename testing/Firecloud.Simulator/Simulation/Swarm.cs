@@ -1,14 +1,16 @@
-// Swarm.cs - kinds of worlds, each made for one mechanism: where everything may happen, little of it happens often enough to
-// matter (swarm testing, Groce et al. 2012). Half of all seeds play broad worlds, the others take turns in these.
+// Defines swarms, which are families of run configurations that each stress one mechanism. If every fault is enabled, no single
+// combination occurs often enough to expose bugs (swarm testing, Groce et al. 2012). Half of all seeds use the broad swarm, and
+// the others rotate through all swarms.
 //
-// A swarm replaces a part of what was drawn; the rest stays as it came. Planted bugs name the swarm that suits them (Traps.cs).
+// A swarm overrides some of the randomly generated options and keeps the rest. Each mutant specifies the swarm that is most
+// likely to detect it.
 using Firecloud.Protocol;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>A kind of worlds.</summary>
-/// <param name="Name">For scripts/sim.sh --swarm.</param>
-/// <param name="Focus">What it makes of a world that was drawn.</param>
+/// <summary>A family of run configurations that stresses one mechanism of the protocol.</summary>
+/// <param name="Name">The name that selects the swarm in <c>scripts/sim.sh --swarm</c>.</param>
+/// <param name="Focus">A function that adapts a randomly generated run configuration to this swarm.</param>
 internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions> Focus)
 {
     private const ulong OwnSeed = 0x5A12;
@@ -28,10 +30,14 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         [1, 1, 1, 1, 1, 1, 1, 1],
     ];
 
-    /// <summary>All kinds of faults, each in some runs.</summary>
+    /// <summary>
+    /// Gets the swarm that leaves the generated configuration unchanged, so that each basic kind of fault occurs in some runs.
+    /// </summary>
     public static Swarm Broad { get; } = new("broad", (drawn, _) => drawn);
 
-    /// <summary>One busy key, owners that are cut off without noticing, gateways that lose patience.</summary>
+    /// <summary>
+    /// Gets the swarm with one contended key, shard owners that are partitioned without detecting it, and short gateway timeouts.
+    /// </summary>
     public static Swarm Deceived { get; } =
         new("deceived", (drawn, _) =>
             Busy(drawn) with
@@ -41,13 +47,15 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Coordinators remember one gateway, so they forget the order of all others.</summary>
+    /// <summary>
+    /// Gets the swarm in which each coordinator tracks only one gateway, so that gateways are constantly evicted.
+    /// </summary>
     public static Swarm Forgetful { get; } = new("forgetful", (drawn, r) => Deceived.Focus(drawn, r) with { MaxGateways = 1 });
 
     public static Swarm Withholding { get; } =
         new("withholding", (drawn, r) => Deceived.Focus(drawn, r) with { LargeAbove = r.Pick(-1, 4) });
 
-    /// <summary>Groups of other sizes, and members with other votes.</summary>
+    /// <summary>Gets the swarm that varies the cluster size and the distribution of votes.</summary>
     public static Swarm Voting { get; } =
         new("voting", (drawn, r) =>
             drawn with
@@ -59,7 +67,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         );
 
     /// <summary>
-    /// Writes that a minority took are heard of in exchanges; owners keep nothing in mind, so they look up everything.
+    /// Gets the swarm in which anti-entropy copies writes that only a minority accepted. Owners cache no keys, so they must read
+    /// each key from the replicas.
     /// </summary>
     public static Swarm Exchanging { get; } =
         new("exchanging", (drawn, r) =>
@@ -73,7 +82,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Memories are lost and taken over from others while owners change.</summary>
+    /// <summary>Gets the swarm in which nodes lose their state and recover while shard ownership changes.</summary>
     public static Swarm Recovering { get; } =
         new("recovering", (drawn, r) =>
             Busy(drawn) with
@@ -90,7 +99,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Tombstones are dropped, late packets come, members forget.</summary>
+    /// <summary>Gets the swarm that combines tombstone purging with delayed packets and state loss.</summary>
     public static Swarm Deleting { get; } =
         new("deleting", (drawn, _) =>
             Busy(drawn) with
@@ -104,7 +113,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Syncs take long, and crashes come before their end.</summary>
+    /// <summary>Gets the swarm with slow disk syncs and frequent crashes, so that nodes crash before a sync completes.</summary>
     public static Swarm Crashing { get; } =
         new("crashing", (drawn, _) =>
             drawn with
@@ -117,7 +126,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>The same with owners cut off: a get by Reads sees what two replicas have written, and both forget it.</summary>
+    /// <summary>
+    /// Gets the swarm that combines slow syncs and crashes with partitioned owners, so that a quorum read can see a write that
+    /// its replicas then lose.
+    /// </summary>
     public static Swarm ReadingUnsynced { get; } =
         new("unsynced", (drawn, r) =>
             Deceived.Focus(drawn, r) with
@@ -129,7 +141,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Disks fill up and have room again; what is full takes no new values, what is exhausted nothing.</summary>
+    /// <summary>
+    /// Gets the swarm in which disks fill up and regain free space. A full disk rejects new values, and an exhausted disk rejects
+    /// all writes.
+    /// </summary>
     public static Swarm FullDisks { get; } =
         new("disks", (drawn, r) =>
             drawn with
@@ -141,7 +156,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Stores are found damaged under a coordinator that goes on owning shards.</summary>
+    /// <summary>Gets the swarm in which a node's store becomes corrupt while its coordinator continues to own shards.</summary>
     public static Swarm Damaged { get; } =
         new("damaged", (drawn, r) =>
             Busy(drawn) with
@@ -157,7 +172,9 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Backups are restored: some gateways ask for versions far above all others'.</summary>
+    /// <summary>
+    /// Gets the swarm that restores backups, so that some gateways require versions far above those of the other gateways.
+    /// </summary>
     public static Swarm Restoring { get; } =
         new("restoring", (drawn, r) =>
             drawn with
@@ -168,7 +185,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         );
 
     /// <summary>
-    /// Processes stand still, and nodes start again: what they held is taken anew, above what their replicas have promised.
+    /// Gets the swarm with process pauses and restarts, after which a node must reacquire its shards with ballots above the
+    /// promised ballots.
     /// </summary>
     public static Swarm Sleeping { get; } =
         new("sleeping", (drawn, r) =>
@@ -181,7 +199,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>More is asked than fits.</summary>
+    /// <summary>Gets the swarm that submits more concurrent operations than the coordinators and gateways admit.</summary>
     public static Swarm Crowded { get; } =
         new("crowded", (drawn, r) =>
             drawn with
@@ -193,7 +211,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Histories that are long.</summary>
+    /// <summary>Gets the swarm that produces long histories of 60 to 119 operations.</summary>
     public static Swarm Long { get; } =
         new("long", (drawn, r) =>
             drawn with
@@ -211,7 +229,9 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Values live as long as a few calls; owners change, and their clocks differ.</summary>
+    /// <summary>
+    /// Gets the swarm in which values expire within a few calls, while ownership changes between nodes with skewed clocks.
+    /// </summary>
     public static Swarm Expiring { get; } =
         new("expiring", (drawn, r) =>
             Deceived.Focus(drawn, r) with
@@ -224,26 +244,28 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Values are computed on what is there; a request that is done twice shows in them.</summary>
+    /// <summary>Gets the swarm of read-modify-write operations, whose values reveal any request that was applied twice.</summary>
     public static Swarm Updating { get; } = new("updating", (drawn, r) =>
         {
             var appends = r.OneIn(2);
             return Deceived.Focus(drawn, r) with
             {
-                Weights = [4, 1, 1, 1, 0, 1, 1, appends ? 0 : 1], // what bytes were put into may be too long for a number
+                // Disable increments when appending, because the value can become too long to parse as a number.
+                Weights = [4, 1, 1, 1, 0, 1, 1, appends ? 0 : 1],
                 Expiring = 0,
                 Updating = 0.5,
                 Appending = appends,
             };
         });
 
-    /// <summary>Nothing goes wrong: every call ends within a few times the way there and back.</summary>
+    /// <summary>Gets the fault-free swarm, in which every call must complete within a few round trips.</summary>
     public static Swarm Healthy { get; } =
         new("healthy", (drawn, r) =>
             drawn with
             {
                 HealthyMs = 60,
-                Fifo = true, // else a batch may overtake the one before it, which is lost then
+                // Without FIFO delivery, a batch could overtake the previous batch, which would then be discarded.
+                Fifo = true,
                 Weights = [3, 3, 1, 3, 1, 1, 1, 1],
                 Loyalty = r.Pick(0, 0.9),
                 Operations = 30,
@@ -267,10 +289,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Members are replaced, added and removed, and votes move, while all else goes wrong.</summary>
+    /// <summary>Gets the swarm that replaces, adds and removes members and moves votes while other faults occur.</summary>
     /// <remarks>
-    /// Nodes work all the time while a change is under way, so silences are short. While an epoch spreads no quorum is of one
-    /// epoch, for a moment: gateways wait, unless they are told not to.
+    /// Idle periods are kept short, because nodes generate events continuously during a membership change. Gateways get a grace
+    /// period, because no quorum shares one epoch for a moment while a new configuration propagates.
     /// </remarks>
     public static Swarm Changing { get; } =
         new("changing", (drawn, r) =>
@@ -288,7 +310,10 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>As <see cref="Changing"/>, but nothing is lost, so that votes move far while some members are away.</summary>
+    /// <summary>
+    /// Gets a variant of <see cref="Changing"/> with longer runs and frequent partitions, so that votes change several times
+    /// while some members are unreachable.
+    /// </summary>
     public static Swarm Revoting { get; } =
         new("revoting", (drawn, r) =>
             Changing.Focus(drawn, r) with
@@ -306,7 +331,9 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>Somebody watches all keys while nodes die, links are cut and owners change.</summary>
+    /// <summary>
+    /// Gets the swarm in which a client watches all keys while nodes crash, links fail and shard ownership changes.
+    /// </summary>
     public static Swarm Watching { get; } =
         new("watching", (drawn, r) =>
             Busy(drawn) with
@@ -330,8 +357,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         );
 
     /// <summary>
-    /// Uses tiny change logs with one entry per page, so that the logs overflow whenever a watcher lags. Half of the runs inject
-    /// no faults and use slow syncs under a steady load, which makes the logs overflow one after another.
+    /// Gets the swarm that uses tiny change logs with one entry per page, so that the logs overflow whenever a watcher lags. Half
+    /// of the runs inject no faults and use slow syncs under a steady load, which makes the logs overflow one after another.
     /// </summary>
     public static Swarm Overflowing { get; } = new("overflowing", (drawn, r) =>
         {
@@ -368,7 +395,9 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             return r.OneIn(2) ? faulty : steady;
         });
 
-    /// <summary>A node stalls for many seconds while a watcher follows keys that are rarely written.</summary>
+    /// <summary>
+    /// Gets the swarm in which a node stalls for many seconds while a client watches keys that are rarely written.
+    /// </summary>
     public static Swarm Stalling { get; } =
         new("stalling", (drawn, r) =>
             Watching.Focus(drawn, r) with
@@ -389,7 +418,7 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
             }
         );
 
-    /// <summary>A watcher follows all keys while members are replaced and votes move.</summary>
+    /// <summary>Gets the swarm in which a client watches all keys while members are replaced and votes move.</summary>
     public static Swarm WatchingChanges { get; } =
         new("watchchanging", (drawn, r) =>
             Changing.Focus(drawn, r) with
@@ -403,7 +432,8 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         );
 
     /// <summary>
-    /// Tests leases that outlast a takeover, while deposed owners keep writing and owners evict every idle key.
+    /// Gets the swarm that tests leases that outlast a takeover, while deposed owners keep writing and owners evict every idle
+    /// key.
     /// </summary>
     public static Swarm Leasing { get; } =
         new("leasing", (drawn, r) =>
@@ -462,21 +492,25 @@ internal sealed record Swarm(string Name, Func<SimOptions, SimRandom, SimOptions
         Leasing,
     ];
 
-    /// <summary>The kind of world that a seed plays.</summary>
+    /// <summary>Returns the swarm that a seed uses by default.</summary>
     public static Swarm Of(ulong seed) => seed % 2 == 0 ? Broad : All[(int)(seed / 2 % (ulong)All.Count)];
 
     public static Swarm Named(string name) =>
         All.FirstOrDefault(s => s.Name == name)
-        ?? throw new ArgumentException($"There is no swarm '{name}'; there are {string.Join(", ", All.Select(s => s.Name))}.");
+        ?? throw new ArgumentException($"Unknown swarm '{name}'. Valid names: {string.Join(", ", All.Select(s => s.Name))}.");
 
-    /// <summary>A world of this kind; in one of four swarms' worlds also the votes are others.</summary>
+    /// <summary>
+    /// Adapts a generated run configuration to this swarm. Except in the broad swarm, one in four runs also gets a different
+    /// distribution of votes.
+    /// </summary>
     public SimOptions Of(SimOptions drawn, ulong seed)
     {
         var random = new SimRandom(seed ^ OwnSeed);
         var focused = Focus(drawn, random);
         if (this != Broad && random.OneIn(4))
             focused = focused with { Votes = random.Pick(OtherVotes) };
-        // Where fewer gateways are remembered than ask at a time, some may be forgotten between two attempts, over and over.
+        // Raise the gateway limit to at least the number of nodes plus one. With a lower limit, a gateway could be evicted
+        // between every two attempts and never make progress.
         return this == Forgetful
             ? focused
             : focused with

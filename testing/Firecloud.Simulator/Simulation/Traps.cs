@@ -1,14 +1,15 @@
-// Traps.cs - planted bugs: the protocol with one rule of Protocol/Rules left out, named as in protocol.md section 10.
-//
-// TrapTests proves that the simulator finds every one of them; docs/testing.md has the table.
+// The list of all mutants. Tests verify that the simulator detects each mutant, and docs/protocol.md describes the rule that each
+// mutant disables.
 using Firecloud.Protocol;
 using static Firecloud.Simulator.Simulation.PlantedRules;
 
 namespace Firecloud.Simulator.Simulation;
 
-/// <summary>One planted bug.</summary>
-/// <param name="Name">As in protocol.md, section 10.</param>
-/// <param name="Make">New rules for one run; some remember what happened.</param>
+/// <summary>A variant of the protocol in which one safety rule is deliberately disabled.</summary>
+/// <param name="Name">The name of the mutant, as listed in docs/protocol.md.</param>
+/// <param name="Make">
+/// A factory that creates the rules for one run. Each run needs a new instance, because some mutants keep state.
+/// </param>
 internal sealed record Trap(string Name, Func<Rules> Make)
 {
     public static IReadOnlyList<Trap> All { get; } =
@@ -75,21 +76,22 @@ internal sealed record Trap(string Name, Func<Rules> Make)
     ];
 
     /// <summary>
-    /// Where this bug is likelier to show. Broad worlds find most of them too, but tests have no time for that.
+    /// Gets the swarm that is most likely to detect this mutant. The broad swarm detects most mutants too, but needs more runs
+    /// than the tests can afford.
     /// </summary>
     public Swarm Worlds { get; init; } = Swarm.Deceived;
 
-    /// <summary>One schedule with this bug planted, in a world that suits it.</summary>
+    /// <summary>Runs one seed with this mutant in the swarm that is most likely to detect it.</summary>
     public SimResult RunFocused(ulong seed) => Run(seed, Worlds);
 
-    /// <summary>The protocol itself.</summary>
+    /// <summary>Gets the unmodified protocol, in which no rule is disabled.</summary>
     public static Trap None { get; } = new("none", () => Rules.Protocol);
 
-    /// <summary>One schedule with this bug planted.</summary>
+    /// <summary>Runs one seed with this mutant.</summary>
     public SimResult Run(ulong seed, Swarm? worlds = null, List<string>? log = null) =>
         new Simulation(seed, worlds, Make()) { Log = log }.Run();
 
     public static Trap Named(string name) =>
         All.FirstOrDefault(t => t.Name == name)
-        ?? throw new ArgumentException($"There is no trap '{name}'; there are {string.Join(", ", All.Select(t => t.Name))}.");
+        ?? throw new ArgumentException($"Unknown mutant '{name}'. Valid names: {string.Join(", ", All.Select(t => t.Name))}.");
 }

@@ -1,6 +1,7 @@
-// Workload.cs - the callers: which operations they ask for, where, when they give up, and what they were told.
+// Generates the client operations of a simulation run and records their results.
 //
-// Values are numbers far apart, so that an increment works on every value and what was incremented can be told.
+// Values are numbers that lie far apart, so that every value can be incremented and an incremented value still identifies the
+// original write.
 using System.Text;
 using Firecloud.Protocol;
 
@@ -23,23 +24,26 @@ internal sealed class Workload(Simulation world)
     private int _toAsk;
     private ulong _repeated;
     private ulong _highestRound;
-    private readonly EntryVersion[] _floors = new EntryVersion[Simulation.MaxPlaces]; // of the last restore, by place
+    // The floor that the latest restore set at each endpoint.
+    private readonly EntryVersion[] _floors = new EntryVersion[Simulation.MaxPlaces];
     private long _time;
 
     public IReadOnlyList<Asked> Asked => _asked;
 
-    /// <summary>Nothing is under way that a healthy place has to finish, and nothing more will be asked.</summary>
+    /// <summary>
+    /// Gets a value indicating whether all operations have been submitted and none is pending at a healthy endpoint.
+    /// </summary>
     public bool IsFinished => _toAsk == 0 && _laterTries == 0 && Unfinished is null;
 
-    /// <summary>A call under way at a place that is healthy.</summary>
+    /// <summary>Gets a call that is still pending at a healthy endpoint, or null if there is none.</summary>
     public SimCall? Unfinished => _calls.Find(c => !c.IsDone && Healthy[c.Place]);
 
-    /// <summary>Places that have to finish what is asked there.</summary>
+    /// <summary>Gets, for each endpoint, whether it is healthy and must therefore complete its operations.</summary>
     public bool[] Healthy { get; } = new bool[Simulation.MaxPlaces];
 
     public void Begin() => Next();
 
-    /// <summary>A caller makes its call.</summary>
+    /// <summary>Submits the next random operation and schedules the following one.</summary>
     public void CallNext()
     {
         if (ChoosePlace() is { } place)
@@ -47,12 +51,12 @@ internal sealed class Workload(Simulation world)
         Next();
     }
 
-    /// <summary>What AskLater put off.</summary>
+    /// <summary>Submits an operation that was scheduled to verify liveness after the cluster healed.</summary>
     public void Ask(Asked asked)
     {
         _toAsk--;
         if (!Healthy[asked.Place])
-            return; // it has left since
+            return; // The node has left the cluster since the operation was scheduled.
         Submit(asked.At(_asked.Count), asked.Place, int.MaxValue / 2, null);
     }
 
@@ -68,7 +72,7 @@ internal sealed class Workload(Simulation world)
         world.After(delay, new SimEvent(EventKind.Ask, place, place, asked, -1));
     }
 
-    /// <summary>The caller of a request without an answer tries it at another node, under the same id.</summary>
+    /// <summary>Resubmits an operation that has no result yet at a random node, with the same request ID.</summary>
     public void Repeat(Asked asked)
     {
         _laterTries--;
@@ -84,7 +88,8 @@ internal sealed class Workload(Simulation world)
     }
 
     /// <summary>
-    /// A backup is restored from some place: whatever is asked there from now on gets versions above all rounds there were.
+    /// Simulates restoring a backup through a random endpoint. Later writes from that endpoint must receive versions above all
+    /// earlier ballot rounds.
     /// </summary>
     public void Restore()
     {
@@ -114,17 +119,19 @@ internal sealed class Workload(Simulation world)
             && world.NowMs < (a.CalledAt >> SimHistory.MomentsBits) + a.Operation.ExpiresAt
         );
 
-    /// <summary>Some call under way, or null.</summary>
+    /// <summary>Returns a call that is still in flight, or null if there is none.</summary>
     public SimCall? AnyUnderWay() => _calls.Find(c => !c.IsDone);
 
-    /// <summary>Everything under way at a place that crashed never gets an answer.</summary>
+    /// <summary>Discards the in-flight calls of a crashed endpoint, because they will never complete.</summary>
     public void Forget(int place)
     {
         _calls.RemoveAll(c => c.Place == place && !c.IsDone);
         _floors[place] = EntryVersion.None;
     }
 
-    /// <summary>A node is no member any more: who asks there gets no answer, and asks elsewhere.</summary>
+    /// <summary>
+    /// Handles the removal of a node from the cluster. Its pending operations are no longer required to complete.
+    /// </summary>
     public void Leave(int place)
     {
         Healthy[place] = false;
@@ -138,14 +145,16 @@ internal sealed class Workload(Simulation world)
         var asked = call.Asked;
         if (asked.HasReturned)
             return;
-        // Who tries one request at several nodes only believes a "done": the others may still do it.
+        // A client that submits one request at several nodes accepts only a successful result, because another node may still
+        // execute the request.
         if (asked.Repeated is not null && result.Kind != ResultKind.Done)
             return;
         (asked.Result, asked.ReturnedAt) = (result, Now());
         if (IsWritten(asked) && result.Version < asked.Floor)
-            throw new InvariantViolationException($"{asked}: got {result.Version}, not above {asked.Floor}");
-        // With attempts shorter than a sync, attempts overtake each other until their traces are gone: unknown is honest then.
-        // Where there is room for few requests, those from before may still fill it.
+            throw new InvariantViolationException($"{asked}: the write received version {result.Version}, which is not above its floor {asked.Floor}.");
+        // Reissue the operation, because both results are legitimate even after the cluster has healed. If attempts time out
+        // faster than a sync completes, their deduplication entries can be evicted, which makes the result unknown. Earlier
+        // requests can also still fill a small admission limit.
         if (
             asked is { MustBeDone: true, TriesLeft: > 0 }
             && (result.Kind == ResultKind.Unknown || result.Reason == RefusalReason.Busy)
@@ -162,7 +171,7 @@ internal sealed class Workload(Simulation world)
             _values.Add(result.Value);
     }
 
-    // Of these the answer names the version that was written.
+    // Returns true if the operation's result contains the version that the operation wrote.
     private static bool IsWritten(Asked asked) =>
         asked is { Operation.Kind: OperationKind.Put, Result: { Kind: ResultKind.Done, Version.IsNone: false }, Repeated: null };
 
@@ -199,7 +208,7 @@ internal sealed class Workload(Simulation world)
         var call = new SimCall(world, asked, place, timeout) { Repeated = repeated };
         _calls.Add(call);
         asked.Goes(call);
-        world.Log?.Add($"{world.NowMs, 7} {asked} called at {place}");
+        world.Log?.Add($"{world.NowMs, 7} {asked} submitted at {place}");
         world.Places[place].Submit(call);
     }
 
@@ -211,7 +220,7 @@ internal sealed class Workload(Simulation world)
             return;
         }
         var delay = _random.Next(2 * world.Options.CallEvery);
-        // Now and then a long silence, so that packets get old.
+        // Occasionally insert a long pause, so that delayed packets arrive between operations.
         if (_random.OneIn(30))
             delay += _random.Next(world.Options.LateBy);
         world.After(delay, new SimEvent(EventKind.Call, 0, 0, null, -1));
@@ -235,7 +244,7 @@ internal sealed class Workload(Simulation world)
         return world.Nodes[node].IsUp ? node : null;
     }
 
-    // Every moment of the history is another one, and says the time.
+    // Returns a strictly increasing history timestamp whose high bits are the virtual time.
     private long Now() => _time = Math.Max(_time + 1, world.NowMs << SimHistory.MomentsBits);
 
     private Operation Choose(int place)
@@ -306,7 +315,7 @@ internal sealed class Workload(Simulation world)
         };
     }
 
-    // Digits only, so that what others compute on stays a number; short, so that it stays a small one.
+    // The operand is a single digit, so that the value remains a small number that increments can parse.
     private Operation ChooseUpdate()
     {
         var digit = Encoding.ASCII.GetBytes($"{1 + _random.Next(9)}");
@@ -348,7 +357,7 @@ internal sealed class Workload(Simulation world)
         return value;
     }
 
-    // The newest ones are the likeliest to be there.
+    // Picks one of the three most recent values, because those are the most likely to be the key's current value.
     private byte[]? OldValue() => _values.Count == 0 ? null : _values[Math.Max(0, _values.Count - 1 - _random.Next(3))];
 
     private EntryVersion OldVersion() =>

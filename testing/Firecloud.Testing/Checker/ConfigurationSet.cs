@@ -1,9 +1,9 @@
-// ConfigurationSet.cs - the configurations that a search has been in: Lowe's addition to Wing and Gong (2017).
+// The set of search configurations that were already visited, which is Lowe's (2017) memoization of the Wing and Gong algorithm.
 //
-// A configuration is which operations are placed, and the state. Two orders that reach the same one have the same future,
-// so the second need not be followed. The key is exact (no hash in place of the set), but short: the certain operations are
-// placed almost in order of call, so all before the first missing one are one number, and only the words from there to the
-// last placed one are kept.
+// A configuration consists of the linearized operations and the register state. Two orders that reach the same configuration have
+// the same continuations, so the second order can be skipped. The key is exact rather than a hash, but it is still short.
+// Completed operations are linearized almost in call order, so all operations before the first missing one are stored as one
+// number, followed by the remaining non-zero words of the bit set.
 namespace Firecloud.Testing.Checker;
 
 internal sealed class ConfigurationSet(int certainCount, int maybeCount)
@@ -23,11 +23,14 @@ internal sealed class ConfigurationSet(int certainCount, int maybeCount)
 
     public void FlipMaybe(int i) => _maybe[i >> 6] ^= 1UL << (i & 63);
 
-    /// <param name="firstMissing">The first certain operation, in order of call, that is not placed.</param>
-    /// <param name="state">The state now.</param>
-    /// <param name="pending">The maybe-operation placed last, which the next one must need; -1 if there is none.</param>
-    /// <param name="beforePending">The state before that one.</param>
-    /// <returns>False if the search has been here.</returns>
+    /// <param name="firstMissing">The index of the first completed operation, in call order, that is not linearized yet.</param>
+    /// <param name="state">The current register state.</param>
+    /// <param name="pending">
+    /// The index of the indeterminate operation that was just linearized and on which the next operation must depend, or -1 if
+    /// there is none.
+    /// </param>
+    /// <param name="beforePending">The register state before the pending indeterminate operation.</param>
+    /// <returns>False if the search has already visited this configuration.</returns>
     public bool Add(int firstMissing, RegisterState state, int pending, RegisterState beforePending)
     {
         var from = firstMissing >> 6;
@@ -60,7 +63,8 @@ internal sealed class ConfigurationSet(int certainCount, int maybeCount)
             var hash = 14695981039346656037UL;
             foreach (var word in obj)
             {
-                // Multiplication alone never moves high bits down, and the operations' numbers are in the high half.
+                // The shift mixes the high bits into the low bits, because multiplication does not and the operation indexes are
+                // in the high half.
                 hash = unchecked((hash ^ word) * 0x9E3779B97F4A7C15UL);
                 hash ^= hash >> 32;
             }

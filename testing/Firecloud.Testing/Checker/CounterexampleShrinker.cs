@@ -1,21 +1,26 @@
-// CounterexampleShrinker.cs - from a history that is not linearizable to a small one that a person can follow.
+// Shrinks a non-linearizable history to a small counterexample that a person can follow.
 //
-// Only changes that keep a linearizable history linearizable are made; so if the smaller one is not, the larger was not either,
-// and for the same reason. Each change is kept only if the result is still not linearizable:
-//   Cut      everything after some return is dropped; what was under way then has no answer yet.
-//   Reads    operations without effect are dropped. (Dropping a write is no such change: its readers would be left alone.)
-//   Answers  a write is made one that may have happened at any time or never; it can only explain more than before.
-//   Useless  one without an answer is dropped if nothing that looks at the value could accept what it leads to.
+// Every transformation preserves linearizability, so a violation in the smaller history is also a violation in the original. A
+// transformation is kept only if the result is still not linearizable. There are four transformations.
+//
+// 1. The history is truncated after a response. Operations that were in flight at that time become indeterminate.
+//
+// 2. Read-only operations are removed. Writes cannot be removed, because other operations may have read their values.
+//
+// 3. A completed write is made indeterminate, so that it may take effect at any later time or never.
+//
+// 4. An indeterminate operation is removed if no operation that observes the value could accept its result.
 using System.Diagnostics;
 
 namespace Firecloud.Testing.Checker;
 
 internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, CheckerOptions options)
 {
-    // Every attempt is a search of its own; these must not take minutes together.
+    // Limits the total shrinking time, because every attempt runs a separate search.
     private readonly Stopwatch _watch = new();
 
-    // One hard attempt must not use up the time for many easy ones; giving up on it only leaves the result larger.
+    // Each attempt has a small step budget, so that one hard attempt cannot use up the time. An abandoned attempt only leaves the
+    // counterexample larger.
     private readonly CheckerOptions _attempt = options with { MaxSteps = options.MaxSteps / 200 };
     private readonly Dictionary<(int Client, long Call), Operation> _original = operations
         .GroupBy(o => (o.Client, o.Call))
@@ -47,19 +52,19 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
         return string.Join(
             Environment.NewLine,
             [
-                $"No order explains these {_left.Count}:",
+                $"No linearization exists for these {_left.Count} operations:",
                 .. lines,
-                $"  The search got as far as {order}, value {value}; nothing left fits there.",
+                $"  The longest valid order is {order}, which leaves the value {value}. No remaining operation can follow it.",
             ]
         );
     }
 
     private string Line(Operation o) =>
         !o.IsCertain && _original[(o.Client, o.Call)] is { IsCertain: true } original
-            ? $"{original} (this answer does not matter here)"
+            ? $"{original} (this response is irrelevant to the violation)"
             : o.ToString();
 
-    // Parts of linearizable histories up to a moment are linearizable, so the shortest part that is not can be bisected for.
+    // Every prefix of a linearizable history is linearizable, so a binary search finds the shortest prefix that is not.
     private void Cut()
     {
         var ends = _left.Where(o => o.IsCertain).Select(o => o.Return).Order().ToList();
@@ -73,7 +78,7 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
                 low = middle + 1;
         }
         var cut = UpTo(ends[high]);
-        // A search that gave up looks like "linearizable" above; so make sure.
+        // The result is verified, because the binary search treats an undecided check as linearizable.
         if (IsViolation(cut, options))
             _left = cut;
     }
@@ -86,7 +91,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
                 .Where(LinearizabilityChecker.Matters),
         ];
 
-    // The cut leaves the contradiction near the end. Most are between the last operations and those with the same values.
+    // After truncation, the violation is near the end. Most violations involve only the last operations and the operations with
+    // the same values.
     private void KeepRelated()
     {
         var recent = _left.Where(o => o.IsCertain).OrderByDescending(o => o.Return).ToList();
@@ -107,7 +113,7 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
         return new[] { o.Value, o.Expected, o.Answer.Value, number }.OfType<string>();
     }
 
-    /// <summary>Weakens as many of the chosen operations as possible, in large groups first.</summary>
+    /// <summary>Weakens as many of the selected operations as possible, trying large groups first.</summary>
     private void Thin(Func<Operation, bool> chosen)
     {
         for (var size = Math.Max(1, _left.Count / 2); size >= 1; size /= 2)
@@ -121,7 +127,10 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
         }
     }
 
-    /// <summary>Drops chosen reads, makes chosen writes possible ones, and keeps that if the rest is not linearizable.</summary>
+    /// <summary>
+    /// Removes the selected reads and makes the selected writes indeterminate. The change is kept if the history is still not
+    /// linearizable.
+    /// </summary>
     private bool TryWeaken(Func<Operation, bool> chosen)
     {
         var weaker = _left
@@ -140,8 +149,8 @@ internal sealed class CounterexampleShrinker(IEnumerable<Operation> operations, 
 
     private static Operation Unanswered(Operation o) => o with { Return = Operation.Never, Answer = Answer.Unknown };
 
-    // By the rule Needed in KeySearch: what a maybe-operation makes must be accepted by an operation that looks, or by another
-    // maybe-operation of which the same is true. And each looking operation needs at most one of several equal ones before it.
+    // An indeterminate operation is useful only if an observing operation, or another useful indeterminate operation, can accept
+    // its result (the dependency rule of KeySearch). Each observing operation needs at most one of several equivalent operations.
     private static List<Operation> WithoutUseless(List<Operation> part)
     {
         var looking = part.Where(o => o.IsCertain && Looks(o)).ToList();

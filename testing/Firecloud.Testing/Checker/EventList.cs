@@ -1,7 +1,7 @@
-// EventList.cs - the calls and returns of the operations not placed yet, in order of time (Wing and Gong 1993).
+// The call and return events of the operations that are not linearized yet, in time order (Wing and Gong 1993).
 //
-// A doubly linked list in arrays: taking an operation out and putting it back are O(1), the latter only in reverse order.
-// The operations that may come next are those whose call stands before the first return.
+// The events form a doubly linked list that is stored in arrays. Removing and restoring an operation take constant time, but
+// operations must be restored in reverse order. An operation can be linearized next if its call precedes the first return.
 namespace Firecloud.Testing.Checker;
 
 internal sealed class EventList
@@ -12,7 +12,7 @@ internal sealed class EventList
     private readonly long[] _time;
     private readonly int _count;
 
-    /// <param name="operations">Certain ones, ordered by call.</param>
+    /// <param name="operations">The completed operations, ordered by call time.</param>
     public EventList(IReadOnlyList<Operation> operations)
     {
         _count = operations.Count;
@@ -22,7 +22,7 @@ internal sealed class EventList
         {
             (_time[CallOf(i)], _time[ReturnOf(i)]) = (operations[i].Call, operations[i].Return);
         }
-        // Equal times (histories written by hand) count as concurrent: calls sort before returns.
+        // Calls sort before returns, so that operations with equal times in hand-written histories count as concurrent.
         var order = Enumerable.Range(1, 2 * _count).OrderBy(n => _time[n]).ThenBy(IsReturn).ToList();
         _time[end] = Operation.Never;
         var last = Head;
@@ -41,7 +41,7 @@ internal sealed class EventList
 
     public bool IsCall(int node) => node >= 1 && node <= _count;
 
-    /// <summary>The operation whose call this is.</summary>
+    /// <summary>Returns the index of the operation that a call event belongs to.</summary>
     public static int OperationAt(int callNode) => callNode - 1;
 
     public static int CallOf(int operation) => operation + 1;

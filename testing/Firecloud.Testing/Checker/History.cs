@@ -1,19 +1,20 @@
-// History.cs - what clients asked and what they were told: the input of the linearizability checker.
+// The input of the linearizability checker, which is a history of client requests and their responses.
 //
-// An Operation is one call of one client on one key. Its Answer says how it ended:
-//   Done     it took effect exactly once, at one moment between Call and Return, and the answer's fields describe that moment
-//   Refused  it certainly did not happen and never will; the checker leaves it out
-//   Unknown  it may take effect at any time after Call, even after Return, or never; so does a call that never returned
-// WATCH    a field that the answer does not carry stays "not known" (ValueKnown, Applied, Number, Version) and is then not
-//          checked. Recording a guess there makes the checker report errors that are none.
+// An Operation is one call by one client on one key, and it has one of three outcomes. Done means that the operation took effect
+// exactly once between its call and its return. Refused means that it never takes effect, so the checker ignores it. Unknown
+// means that it may take effect at any time after the call, even after the return, or never. A call that never returned also
+// counts as Unknown.
+//
+// A response field that the server did not return must stay unset, and it is then not checked. A guessed value causes false
+// violations.
 namespace Firecloud.Testing.Checker;
 
-/// <summary>The version of a record as a client may see it; ordered field by field, first field first.</summary>
-/// <remarks>The default value means "version nothing" (a key that nobody holds) and tells nothing about the order.</remarks>
+/// <summary>The version of a record as seen by a client. Versions are ordered lexicographically by their fields.</summary>
+/// <remarks>The default value represents a key without a record and implies nothing about the order of operations.</remarks>
 public readonly record struct HistoryVersion(ulong Epoch, ulong Round, ulong Node, ulong Boot, ulong Sequence)
     : IComparable<HistoryVersion>
 {
-    /// <summary>A version for tests that need only one number.</summary>
+    /// <summary>Creates a version from only a sequence number, for use in tests.</summary>
     public static HistoryVersion Of(ulong sequence) => new(1, 1, 1, 1, sequence);
 
     public int CompareTo(HistoryVersion other)
@@ -50,17 +51,18 @@ public enum OperationKind
     CompareAndSetByVersion,
     Increment,
 
-    /// <summary>Writes the value that is there again, under a new version; a "no" where there is none.</summary>
+    /// <summary>Rewrites the current value under a new version. The condition fails if the key is absent.</summary>
     Touch,
 
-    /// <summary>Puts Value behind the value that is there.</summary>
+    /// <summary>Appends <c>Value</c> to the current value.</summary>
     Append,
 
-    /// <summary>Puts Value over the value that is there, from its place Delta on.</summary>
+    /// <summary>Overwrites the current value with <c>Value</c>, starting at the offset <c>Delta</c>.</summary>
     SetRange,
 
     /// <summary>
-    /// The store removes a value by itself, if it is Expected or was counted up from it; any value where that is null.
+    /// The store's removal of an expired value. The value must be <c>Expected</c> or an increment of it, or can be any value if
+    /// <c>Expected</c> is null.
     /// </summary>
     Expire,
 }
@@ -72,7 +74,9 @@ public enum Outcome
     Refused,
 }
 
-/// <summary>What the client was told. Use the factories: each sets exactly the fields that such an answer carries.</summary>
+/// <summary>
+/// The response that a client received. Use the factory methods, which set exactly the fields that each kind of response carries.
+/// </summary>
 public sealed record Answer
 {
     public static readonly Answer Unknown = new();
@@ -80,17 +84,24 @@ public sealed record Answer
 
     public Outcome Outcome { get; init; }
 
-    /// <summary>The current value (get, a no) or the old one; null = absent. Meaningful only if ValueKnown.</summary>
+    /// <summary>
+    /// Gets the value that the operation read or replaced, or null if the key was absent. The value is meaningful only if
+    /// <see cref="ValueKnown"/> is true.
+    /// </summary>
     public string? Value { get; init; }
     public bool ValueKnown { get; init; }
 
-    /// <summary>Compare-and-set: was it set. Delete: was there a value. Null = not told.</summary>
+    /// <summary>
+    /// Gets whether a compare-and-set succeeded or a delete found a value, or null if the response did not report it.
+    /// </summary>
     public bool? Applied { get; init; }
 
-    /// <summary>The counter after an increment; null = not told.</summary>
+    /// <summary>Gets the counter value after an increment, or null if the response did not report it.</summary>
     public long? Number { get; init; }
 
-    /// <summary>The version written, or for an answer without effect the version seen; null = not told.</summary>
+    /// <summary>
+    /// Gets the version that the operation wrote or, for a read-only result, observed. Null if the response did not report it.
+    /// </summary>
     public HistoryVersion? Version { get; init; }
 
     public static Answer Got(string? value, HistoryVersion? version = null) =>
@@ -102,7 +113,10 @@ public sealed record Answer
             Version = version,
         };
 
-    /// <summary>Done, and nothing more is known: a blind put or delete, or a retry whose result was forgotten.</summary>
+    /// <summary>
+    /// Creates a successful response without a value, as for a blind put, a delete, or a retry whose result is no longer
+    /// retained.
+    /// </summary>
     public static Answer Written(HistoryVersion? version = null) => new() { Outcome = Outcome.Done, Version = version };
 
     public static Answer WithOld(string? old, HistoryVersion? version = null) => Got(old, version);
@@ -125,7 +139,7 @@ public sealed record Answer
             Version = version,
         };
 
-    /// <summary>A compare-and-set said no without naming the current value.</summary>
+    /// <summary>Creates the response of a failed compare-and-set that does not report the current value.</summary>
     public static Answer NotSwapped(HistoryVersion? version = null) =>
         new()
         {
@@ -134,7 +148,9 @@ public sealed record Answer
             Version = version,
         };
 
-    /// <summary>A compare-and-set said no and named the current value; null = absent.</summary>
+    /// <summary>
+    /// Creates the response of a failed compare-and-set that reports the current value, which is null if the key is absent.
+    /// </summary>
     public static Answer NotSwappedBecause(string? current, HistoryVersion? version = null) =>
         new()
         {
@@ -154,18 +170,23 @@ public sealed record Answer
         };
 }
 
-/// <summary>One call. Times are ticks of one counter: a ended before b began exactly if a.Return &lt; b.Call.</summary>
+/// <summary>
+/// One client call in a history. Times are ticks of a shared counter, so operation a precedes operation b exactly if a.Return
+/// &lt; b.Call.
+/// </summary>
 public sealed record Operation(int Client, string Key, OperationKind Kind)
 {
     public const long Never = long.MaxValue;
 
-    /// <summary>The value to store. Null for kinds without one; in a compare-and-set null means delete.</summary>
+    /// <summary>
+    /// Gets the value to store, or null if the operation has none. For a compare-and-set, null deletes the key.
+    /// </summary>
     public string? Value { get; init; }
 
-    /// <summary>Compare-and-set by value: the value that must be there; null = absent.</summary>
+    /// <summary>Gets the value that a compare-and-set by value expects, or null if the key must be absent.</summary>
     public string? Expected { get; init; }
 
-    /// <summary>Compare-and-set by version: the version that must be there; null = the key must be absent.</summary>
+    /// <summary>Gets the version that a compare-and-set by version expects, or null if the key must be absent.</summary>
     public HistoryVersion? ExpectedVersion { get; init; }
 
     public long Delta { get; init; }
@@ -173,17 +194,23 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     public long Return { get; init; } = Never;
     public Answer Answer { get; init; } = Answer.Unknown;
 
-    /// <summary>It happened, between Call and Return. Otherwise, if not refused, it may happen from Call on.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the operation definitely took effect between its call and its return. Otherwise it is
+    /// refused or indeterminate, and an indeterminate operation may take effect at any time after its call.
+    /// </summary>
     /// <remarks>
-    /// "Done, but whether it was set is not known" leaves a compare-and-set by version two outcomes in one state, because the
-    /// version can move without a client; treating it as unknown is weaker, never wrong.
+    /// A completed compare-and-set by version that does not report whether it succeeded is treated as indeterminate. Both results
+    /// are possible in the same state, because the store can change a version without a client. This makes the check weaker but
+    /// never wrong.
     /// </remarks>
     public bool IsCertain =>
         Answer.Outcome == Outcome.Done
         && Return != Never
         && !(Kind == OperationKind.CompareAndSetByVersion && Answer.Applied is null);
 
-    /// <summary>The version that the answer named, if it says anything about the order.</summary>
+    /// <summary>
+    /// Gets the version that the response reported, or null if the response has no version that constrains the order.
+    /// </summary>
     public HistoryVersion? NamedVersion => IsCertain && Answer.Version is { } version && version != default ? version : null;
 
     public static Operation Get(int client, string key) => new(client, key, OperationKind.Get);
@@ -206,10 +233,10 @@ public sealed record Operation(int Client, string Key, OperationKind Kind)
     public static Operation Increment(int client, string key, long delta) =>
         new(client, key, OperationKind.Increment) { Delta = delta };
 
-    /// <summary>The same operation with its times and its answer; for histories written by hand.</summary>
+    /// <summary>Returns a copy of the operation with the given times and response, for hand-written histories.</summary>
     public Operation At(long call, long @return, Answer answer) => this with { Call = call, Return = @return, Answer = answer };
 
-    /// <summary>What it leaves is computed on what is there.</summary>
+    /// <summary>Gets a value indicating whether the operation computes its new value from the current value.</summary>
     public bool IsComputed => Kind is OperationKind.Increment or OperationKind.Append or OperationKind.SetRange;
 
     public override string ToString()

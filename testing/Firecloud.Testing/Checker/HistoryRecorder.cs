@@ -1,16 +1,18 @@
-// HistoryRecorder.cs - collects a history from clients on any number of threads.
+// Records a history of operations from clients on any number of threads.
 //
-// One counter, raised atomically, gives all times. So two times are never equal, and if one call returned before another
-// began in real time, the counter says so too; a clock could not promise that.
-// WATCH    take the time of Call before the request leaves and of Return after the answer came. Call and Return do that if
-//          they are the lines next to the request. The other way round, the checker would report errors that are none.
+// All timestamps come from one atomic counter. Unlike a clock, the counter never returns the same time twice and always reflects
+// the real-time order of calls.
+//
+// Invoke Call before the request is sent and Return after the response has arrived. Any other order causes false violations.
 using System.Collections.Concurrent;
 
 namespace Firecloud.Testing.Checker;
 
 public sealed class HistoryRecorder
 {
-    /// <summary>A call under way; hand it back to Return once, or never if no answer came.</summary>
+    /// <summary>
+    /// A handle for an operation in flight. Pass it to <see cref="Return"/> once, or never if no response arrives.
+    /// </summary>
     public sealed class Token
     {
         internal Token(Operation operation) => _operation = operation;
@@ -23,13 +25,13 @@ public sealed class HistoryRecorder
         {
             var open = Operation;
             var closed = open with { Return = time, Answer = answer };
-            // A second answer for one call would silently replace what the client saw first.
+            // A second response is rejected, because it would silently replace the response that the client saw first.
             if (
                 open.Return != Operation.Never
                 || !ReferenceEquals(Interlocked.CompareExchange(ref _operation, closed, open), open)
             )
             {
-                throw new InvalidOperationException($"Answered twice: {Operation}; the second answer: {answer}");
+                throw new InvalidOperationException($"The operation {Operation} received a second response: {answer}");
             }
         }
     }
@@ -37,10 +39,12 @@ public sealed class HistoryRecorder
     private readonly ConcurrentQueue<Token> _tokens = new();
     private long _time;
 
-    /// <summary>A time after all that was recorded so far, and before all that follows.</summary>
+    /// <summary>Returns a timestamp that is later than all recorded events and earlier than all future events.</summary>
     public long Now() => Interlocked.Increment(ref _time);
 
-    /// <summary>Records that the call begins now. The times and the answer in <paramref name="request"/> are ignored.</summary>
+    /// <summary>
+    /// Records the start of an operation. The times and the response in <paramref name="request"/> are ignored.
+    /// </summary>
     public Token Call(Operation request)
     {
         ArgumentNullException.ThrowIfNull(request);
@@ -50,7 +54,7 @@ public sealed class HistoryRecorder
         return token;
     }
 
-    /// <exception cref="InvalidOperationException">This call was answered before.</exception>
+    /// <exception cref="InvalidOperationException">A response was already recorded for this call.</exception>
     public void Return(Token token, Answer answer)
     {
         ArgumentNullException.ThrowIfNull(token);
@@ -58,6 +62,8 @@ public sealed class HistoryRecorder
         token.Finish(Interlocked.Increment(ref _time), answer);
     }
 
-    /// <summary>Everything so far, in order of call; calls that have not returned yet count as unanswered.</summary>
+    /// <summary>
+    /// Returns all recorded operations in call order. Operations that have not returned yet have an unknown outcome.
+    /// </summary>
     public IReadOnlyList<Operation> ToHistory() => [.. _tokens.Select(t => t.Operation).OrderBy(o => o.Call)];
 }

@@ -1,4 +1,4 @@
-// HistoryText.cs - operations in words, for counterexamples that a person reads.
+// Formats operations as human-readable text for counterexamples.
 namespace Firecloud.Testing.Checker;
 
 internal static class HistoryText
@@ -19,7 +19,7 @@ internal static class HistoryText
             OperationKind.SetRange => $"set {o.Key} from {o.Delta} on to {Quote(o.Value)}",
             OperationKind.Touch => $"touch {o.Key}",
             OperationKind.Expire => $"{o.Key} = {(o.Expected is null ? "anything" : Quote(o.Expected))} expires",
-            _ => throw new ArgumentOutOfRangeException(nameof(o), o.Kind, "A kind that the checker does not know."),
+            _ => throw new ArgumentOutOfRangeException(nameof(o), o.Kind, "The checker does not support this operation kind."),
         };
 
     public static string Reply(Operation o)
@@ -27,7 +27,7 @@ internal static class HistoryText
         if (o.Answer.Outcome == Outcome.Refused)
             return "refused";
         if (o.Answer.Outcome == Outcome.Unknown)
-            return o.Return == Operation.Never ? "no answer" : "unknown";
+            return o.Return == Operation.Never ? "no response" : "unknown";
         var text = o.Answer.Applied switch
         {
             true => "yes",

@@ -1,21 +1,26 @@
-// KeySearch.cs - is there an order of the operations on one key that explains all answers?
-// The search of Wing and Gong ("Testing and verifying concurrent objects", 1993) with the memory of Lowe ("Testing for
-// linearizability", 2017), as in Porcupine: place one operation that may come next, follow, step back where nothing fits.
+// Searches for an order of the operations on one key that explains all responses. This is the algorithm of Wing and Gong
+// ("Testing and verifying concurrent objects", 1993) with the memoization of Lowe ("Testing for linearizability", 2017), as in
+// Porcupine. It linearizes one eligible operation at a time and backtracks when none fits.
 //
-// CERTAIN  operations (answered done) must all be placed between their call and return. Placing the last one ends the search.
-// MAYBE    operations (unknown, unanswered) may be placed at any time after their call, or never.
+// Certain (completed) operations must all be placed between their call and their return, and the search succeeds when the last
+// one is placed. Indeterminate operations may be placed at any time after their call, or never.
 //
-// Four rules leave out orders without losing the answer. Take, of all orders that explain the history, one with the fewest
-// maybe-operations, of these one with them as late as possible, of these one that takes equal ones in order of call:
-//   Free      a certain operation that never has an effect, fits now and leaves the state as it is can be moved here from
-//             wherever it comes later, so nothing else need be tried here. (Not one that only has no effect here, as a delete
-//             of an absent key: later its effect may be needed.)
-//   No effect a maybe-operation that does not change the value could be left out.
-//   Needed    the operation after a maybe-operation u must need it: if leaving u out, or moving it behind that operation,
-//             ends in a state that allows at least as much, the chosen order would not have u here.
-//   Twins     of maybe-operations with the same effect, the one called first is placed first. Values that nothing in the
-//             history could tell apart count as the same.
-// All are checked against a search by brute force in BruteForceAgreementTests.
+// Four rules prune the search without changing the verdict. They restrict it to the valid order that has the fewest indeterminate
+// operations, places them as late as possible, and takes equivalent ones in call order.
+//
+// 1. Read rule: a certain operation that never has an effect, fits now and leaves the state unchanged is placed immediately,
+// without alternatives. This excludes operations that only have no effect in the current state, such as a delete of an absent
+// key.
+//
+// 2. No-effect rule: an indeterminate operation that does not change the value is not placed.
+//
+// 3. Dependency rule: the operation after an indeterminate operation u must depend on u. If omitting u, or moving u after that
+// operation, gives a state that is at least as permissive, u is not placed here.
+//
+// 4. Equivalence rule: indeterminate operations with the same effect are placed in call order. Values that nothing in the history
+// distinguishes count as equal.
+//
+// BruteForceAgreementTests checks all four rules against an exhaustive search.
 namespace Firecloud.Testing.Checker;
 
 internal sealed class KeySearch
@@ -23,7 +28,7 @@ internal sealed class KeySearch
     private const int Fresh = -1;
     private const int None = -1;
 
-    // Id is an index into _certain, or _certain.Count + an index into _maybe.
+    // Id is an index into _certain, or _certain.Count plus an index into _indeterminate.
     private readonly record struct Frame(int Id, RegisterState State, int Pending, RegisterState BeforePending, bool Only);
 
     private readonly List<Operation> _certain;
@@ -40,9 +45,9 @@ internal sealed class KeySearch
     private int _pending = None;
     private int _left;
 
-    /// <param name="operations">All of one key; refused ones and gets without an answer must have been left out.</param>
-    /// <param name="options">Which rules to use.</param>
-    /// <param name="budget">Charged one step for every operation tried.</param>
+    /// <param name="operations">The operations on one key, excluding refused operations and gets without a response.</param>
+    /// <param name="options">The options that select the version checks and pruning rules.</param>
+    /// <param name="budget">The search budget, which is charged one step for every operation tried.</param>
     public KeySearch(IEnumerable<Operation> operations, CheckerOptions options, SearchBudget budget)
     {
         var all = operations.OrderBy(o => o.Call).ToList();
@@ -57,7 +62,7 @@ internal sealed class KeySearch
         _left = _certain.Count;
     }
 
-    /// <summary>The longest order found, and the value after it; says where a violation hurts.</summary>
+    /// <summary>Gets the longest valid order found, which shows where a violation occurs.</summary>
     public IReadOnlyList<Operation> Longest { get; private set; } = [];
     public string? ValueAfterLongest { get; private set; }
     public int Configurations => _configurations.Count;
@@ -77,7 +82,7 @@ internal sealed class KeySearch
         return Verdict.Ok;
     }
 
-    // A cursor is Fresh, a node of the event list, or beyond those a maybe-operation: ~index below Fresh.
+    // A cursor is Fresh, a node of the event list, or an indeterminate operation with index i, encoded as -2 - i.
     private bool TryAdvance(int cursor)
     {
         if (cursor == Fresh)
@@ -137,7 +142,9 @@ internal sealed class KeySearch
         return next.Value != _state.Value && NeedsPending(_maybe[maybe], next);
     }
 
-    /// <summary>If the last step was a maybe-operation: would this one, with this result, not do as well without it?</summary>
+    /// <summary>
+    /// Returns true unless the previous step was an indeterminate operation that this operation could do equally well without.
+    /// </summary>
     private bool NeedsPending(Operation o, RegisterState next)
     {
         if (_pending == None || !_model.TryStep(o, _beforePending, out var without))

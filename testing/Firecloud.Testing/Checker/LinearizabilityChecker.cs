@@ -1,11 +1,13 @@
-// LinearizabilityChecker.cs - is a history of a key-value store linearizable? The entry point of this folder.
+// Checks whether a history of a key-value store is linearizable.
 //
-// Linearizability is local (Herlihy and Wing 1990): a history is linearizable exactly if its part on each key is. So each key
-// is searched by itself (KeySearch, with RegisterModel as the specification); every key starts absent.
-// COST     the problem is NP-complete; in practice the time depends on how many operations on one key overlap and on how many
-//          have no answer, hardly on the length. A search that reaches its limit ends as Undecided, which a test must treat as a
-//          failure: it is not evidence for anything. VERSIONS UseVersions checks the versions that answers named as well as the
-//          values (see RegisterModel); PruneByVersions only makes that faster and never changes the verdict.
+// Linearizability is a local property (Herlihy and Wing 1990), so each key is checked separately by KeySearch against the
+// specification in RegisterModel. Every key is initially absent.
+//
+// The problem is NP-complete. In practice, the time depends on how many operations on one key overlap or have no response, and
+// hardly on the length of the history. A search that reaches its limit returns Undecided, which a test must treat as a failure.
+//
+// UseVersions checks the reported versions in addition to the values. PruneByVersions only speeds up that check and never changes
+// the verdict.
 using System.Diagnostics;
 
 namespace Firecloud.Testing.Checker;
@@ -21,27 +23,41 @@ public sealed record CheckerOptions
 {
     public static readonly CheckerOptions Default = new();
 
-    /// <summary>Check that versions in answers fit the order; off, only values are checked.</summary>
+    /// <summary>
+    /// Gets a value indicating whether the versions in responses must be consistent with the order. If false, only values are
+    /// checked.
+    /// </summary>
     public bool UseVersions { get; init; } = true;
 
-    /// <summary>Use versions to skip orders that can't fit. Without effect if UseVersions is off.</summary>
+    /// <summary>
+    /// Gets a value indicating whether versions are used to skip impossible orders. This has no effect unless
+    /// <see cref="UseVersions"/> is true.
+    /// </summary>
     public bool PruneByVersions { get; init; } = true;
 
-    /// <summary>Look for a small part of a history that is already not linearizable.</summary>
+    /// <summary>Gets a value indicating whether a non-linearizable history is reduced to a small counterexample.</summary>
     public bool Shrink { get; init; } = true;
 
-    /// <summary>Operations tried, per key. Bounds the memory too: every new configuration is remembered.</summary>
+    /// <summary>
+    /// Gets the maximum number of search steps per key. The limit also bounds memory, because each step can store a new
+    /// configuration.
+    /// </summary>
     public long MaxSteps { get; init; } = 20_000_000;
 
-    /// <summary>Time per key, and once more for shrinking.</summary>
+    /// <summary>Gets the time limit for checking one key. Shrinking has a separate limit of the same length.</summary>
     public TimeSpan MaxTime { get; init; } = TimeSpan.FromSeconds(20);
 }
 
-/// <param name="Verdict">Ok: every key is linearizable. Violation: one is not. Undecided: none is known not to be.</param>
-/// <param name="Key">The key that is not linearizable or not decided.</param>
-/// <param name="Counterexample">Operations that no order explains; CounterexampleShrinker says what it may change.</param>
-/// <param name="Steps">Operations tried over all keys, without those for shrinking.</param>
-/// <param name="Text">The result in readable lines.</param>
+/// <param name="Verdict">
+/// Ok if every key is linearizable, Violation if one is not, or Undecided if a search reached its limit and no violation was
+/// found.
+/// </param>
+/// <param name="Key">The key that is not linearizable or not decided, or null if the verdict is Ok.</param>
+/// <param name="Counterexample">
+/// The operations for which no valid order exists, possibly simplified by <c>CounterexampleShrinker</c>.
+/// </param>
+/// <param name="Steps">The number of search steps over all keys, excluding those for shrinking.</param>
+/// <param name="Text">A human-readable description of the result.</param>
 public sealed record CheckResult(Verdict Verdict, string? Key, IReadOnlyList<Operation> Counterexample, long Steps, string Text)
 {
     public bool IsOk => Verdict == Verdict.Ok;
@@ -51,8 +67,8 @@ public sealed record CheckResult(Verdict Verdict, string? Key, IReadOnlyList<Ope
 
 public static class LinearizabilityChecker
 {
-    /// <summary>Checks all keys; the first violation ends the check.</summary>
-    /// <exception cref="ArgumentException">An operation that can't have happened: it returned before it was called.</exception>
+    /// <summary>Checks every key of a history and stops at the first violation.</summary>
+    /// <exception cref="ArgumentException">An operation has a return time that is earlier than its call time.</exception>
     public static CheckResult Check(IEnumerable<Operation> history, CheckerOptions? options = null)
     {
         ArgumentNullException.ThrowIfNull(history);
@@ -60,7 +76,7 @@ public static class LinearizabilityChecker
         var all = history.ToList();
         if (all.Find(o => o.Return < o.Call) is { } wrong)
         {
-            throw new ArgumentException($"Ends before it begins: {wrong}", nameof(history));
+            throw new ArgumentException($"An operation returns before it is called: {wrong}", nameof(history));
         }
         var steps = 0L;
         CheckResult? undecided = null;
@@ -81,7 +97,9 @@ public static class LinearizabilityChecker
             };
     }
 
-    /// <summary>Refused operations did not happen, and a get without an answer says nothing.</summary>
+    /// <summary>
+    /// Returns false for operations that cannot affect the verdict, namely refused operations and gets without a response.
+    /// </summary>
     internal static bool Matters(Operation o) =>
         o.Answer.Outcome != Outcome.Refused && (o.IsCertain || o.Kind != OperationKind.Get);
 
@@ -90,7 +108,7 @@ public static class LinearizabilityChecker
         var budget = new SearchBudget(options);
         var search = new KeySearch(operations, options, budget);
         var verdict = search.Run();
-        var size = $"{operations.Count} operations, {operations.Count(o => !o.IsCertain)} of them without an answer";
+        var size = $"{operations.Count} operations, {operations.Count(o => !o.IsCertain)} of them indeterminate";
         if (verdict == Verdict.Ok)
             return new CheckResult(verdict, null, [], budget.Steps, "");
         if (verdict == Verdict.Undecided)
@@ -114,7 +132,7 @@ public static class LinearizabilityChecker
     }
 }
 
-/// <summary>Counts the steps of a search and says when to give up.</summary>
+/// <summary>Counts the steps of a search and enforces its step and time limits.</summary>
 internal sealed class SearchBudget(CheckerOptions options)
 {
     private readonly Stopwatch _watch = Stopwatch.StartNew();
@@ -129,7 +147,7 @@ internal sealed class SearchBudget(CheckerOptions options)
     public void Spend()
     {
         Steps++;
-        // The clock costs more than a step, so it is asked now and then.
+        // The clock is read only every 4,096 steps, because reading it costs more than a step.
         if ((Steps & 0xFFF) == 0)
             _late = _watch.Elapsed > options.MaxTime;
     }
@@ -137,7 +155,7 @@ internal sealed class SearchBudget(CheckerOptions options)
 
 internal static class HistorySize
 {
-    /// <summary>The largest number of answered operations under way at one time.</summary>
+    /// <summary>Returns the maximum number of completed operations that were in flight concurrently.</summary>
     public static int Overlap(IEnumerable<Operation> operations)
     {
         var (now, most) = (0, 0);

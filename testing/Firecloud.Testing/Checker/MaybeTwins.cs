@@ -1,13 +1,16 @@
-// MaybeTwins.cs - finds maybe-operations that are interchangeable, so that the search need not try them in every order.
+// Finds indeterminate operations that are interchangeable, so that the search does not try them in every order.
 //
-// Two are twins if they have the same arguments. Two blind writes are twins also with different values, if no other operation
-// in the history could tell these values apart: none expects one of them, was answered one of them, or counts up from it.
-// This keeps a history with many lost answers cheap: writes that nobody ever saw are one family.
+// Two operations are equivalent if they have the same arguments. Two blind writes with different values are also equivalent if no
+// other operation expects, returns or increments either value. This keeps histories with many lost responses cheap, because all
+// writes that were never observed form one group.
 namespace Firecloud.Testing.Checker;
 
 internal static class MaybeTwins
 {
-    /// <returns>For each of <paramref name="maybe"/> the index of its previous twin in order of call, or -1.</returns>
+    /// <returns>
+    /// For each operation in <paramref name="maybe"/>, the index of the previous equivalent operation in call order, or -1 if
+    /// there is none.
+    /// </returns>
     public static int[] Find(IReadOnlyList<Operation> all, IReadOnlyList<Operation> maybe)
     {
         var told = new HashSet<string?>(all.SelectMany(TellingValues));
@@ -26,7 +29,10 @@ internal static class MaybeTwins
         return twins;
     }
 
-    /// <summary>What an operation without an answer does: a put that would return the old value is a put.</summary>
+    /// <summary>
+    /// Returns the effect of an indeterminate operation. A put or delete that returns the old value has the same effect as a
+    /// plain one.
+    /// </summary>
     public static (OperationKind Kind, string? Value, string? Expected, HistoryVersion? Version, long Delta) Effect(Operation o)
     {
         var kind = o.Kind switch
@@ -44,7 +50,7 @@ internal static class MaybeTwins
             yield return o.Expected;
         if (o.IsCertain && o.Answer.ValueKnown)
             yield return o.Answer.Value;
-        // A write that stores the same value can make a maybe-operation one without effect.
+        // Written values are included, because a write of the same value can leave an indeterminate operation without effect.
         if (o.IsCertain || o.Kind == OperationKind.CompareAndSetByVersion)
             yield return o.Value;
     }

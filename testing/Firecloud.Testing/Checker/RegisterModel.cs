@@ -1,41 +1,48 @@
-// RegisterModel.cs - what one key may do: the sequential specification that a history is checked against.
+// The sequential specification of one key, against which histories are checked.
 //
-// STATE    the value, and what is known of its version: at least Low, or above Low if Above. The version is never known
-//          exactly: the store may write the same value again under a newer version at any moment (repair, a buried "no"), and
-//          a write whose answer names no version raised it to nobody knows what.
-// RULES    versions of a key only grow. An operation that wrote at version v needs every earlier version below v; one that
-//          only saw version v needs every earlier version at most v, and no write between the one that made v and itself.
-//          A compare-and-set by version e that succeeded needs that the version can have been e.
-//          All of that is what Low and Above say, so the rules are local to one step.
-// ADDS     values alone don't show: an answer with a version older than one already seen when both carry the same value
-//          (put a, put b, put a, a get answered from the first), a version given to two writes, a write that was answered
-//          with a version below that of an earlier one, a compare-and-set by version that succeeded on an outdated version.
-// WATCH    a state with the same value and a lower bound that is weaker allows everything the stronger allows; KeySearch
-//          relies on it.
+// The state consists of the value and a lower bound for its version. The exact version is never known, because the store may
+// rewrite a value under a newer version at any time (for a repair or a recorded failed condition), and some responses report no
+// version.
+//
+// The versions of a key only increase. A write at version v requires all earlier versions to be below v. A read of version v
+// requires all earlier versions to be at most v, with no write between the write of v and the read. A successful compare-and-set
+// on version e requires that the version could have been e. The lower bound expresses all of these rules, so each step can be
+// checked locally.
+//
+// Versions reveal violations that values alone do not show. Examples are a stale read of a value that was written twice, one
+// version assigned to two writes, a write with a lower version than an earlier write, and a compare-and-set that succeeded on an
+// outdated version.
+//
+// KeySearch relies on the property that a state with the same value and a weaker bound allows every step that the stronger bound
+// allows.
 using System.Globalization;
 
 namespace Firecloud.Testing.Checker;
 
-/// <param name="Value">Null = absent.</param>
-/// <param name="Low">The version is at least this; the default value if no version has been named yet.</param>
-/// <param name="Above">The version is even above Low.</param>
+/// <param name="Value">The key's value, or null if the key is absent.</param>
+/// <param name="Low">The lower bound of the key's version, or the default value if no version has been reported yet.</param>
+/// <param name="Above">True if the version is strictly greater than <paramref name="Low"/>.</param>
 internal readonly record struct RegisterState(string? Value, HistoryVersion Low, bool Above)
 {
     public bool CanBeAt(HistoryVersion version) => Above ? version > Low : version >= Low;
 
-    /// <summary>Everything that can follow <paramref name="other"/> can follow this.</summary>
+    /// <summary>Returns true if every operation that is valid in <paramref name="other"/> is also valid in this state.</summary>
     public bool Allows(RegisterState other) =>
         Value == other.Value && (Low < other.Low || (Low == other.Low && (!Above || other.Above)));
 }
 
-/// <param name="useVersions">Off: named versions are ignored, and a comparison with a version may come out either way.</param>
+/// <param name="useVersions">
+/// True to check versions. If false, reported versions are ignored and a comparison with a version may have either result.
+/// </param>
 internal sealed class RegisterModel(bool useVersions)
 {
-    /// <summary>Where values expire: increments of a value that was put stay below the next multiple of this.</summary>
+    /// <summary>
+    /// In tests with expiration, the increments of a written value stay below the next multiple of this number.
+    /// </summary>
     public const long CountedUpTo = 1000;
 
-    /// <summary>Can the operation happen in this state, and what is the state then?</summary>
-    /// <remarks>For an operation that is not certain the answer is always yes; if it has no effect the state stays.</remarks>
+    /// <summary>Returns true if the operation is valid in the given state, and computes the next state.</summary>
+    /// <remarks>An indeterminate operation is always valid. If it has no effect, the state is unchanged.</remarks>
     public bool TryStep(Operation o, RegisterState state, out RegisterState next)
     {
         next = state;
@@ -46,7 +53,9 @@ internal sealed class RegisterModel(bool useVersions)
         return TryVersion(o, state, value, wrote, out next);
     }
 
-    /// <summary>In no state does this operation leave the version as it is; so its version is above all earlier ones.</summary>
+    /// <summary>
+    /// Returns true if the operation writes in every state, so that its version is higher than all earlier versions.
+    /// </summary>
     public static bool SurelyWrites(Operation o) =>
         o.Kind switch
         {
@@ -61,7 +70,9 @@ internal sealed class RegisterModel(bool useVersions)
             _ => false,
         };
 
-    /// <summary>Surely has no effect: leaving it out of a history can't make the rest any harder to explain.</summary>
+    /// <summary>
+    /// Returns true if the operation has no effect in any state, so that removing it cannot make a history non-linearizable.
+    /// </summary>
     public static bool SurelyReads(Operation o) =>
         o.Kind switch
         {
@@ -91,7 +102,8 @@ internal sealed class RegisterModel(bool useVersions)
             case OperationKind.CompareAndSet:
                 wrote = now == o.Expected;
                 value = wrote ? o.Value : now;
-                // Only a "no" names the current value; a "yes" has told it by being one.
+                // Only a failed compare-and-set reports the current value, because success implies that the value was the
+                // expected one.
                 return (told is null || told == wrote) && (wrote || seen);
             case OperationKind.Increment:
                 return TryIncrement(o, now, ref value, ref wrote);
@@ -100,7 +112,8 @@ internal sealed class RegisterModel(bool useVersions)
                     o.Kind == OperationKind.Append ? now + o.Value : Overwritten(now ?? "", (int)o.Delta, o.Value!),
                     true
                 );
-                return !o.IsCertain || !answer.ValueKnown || answer.Value == value; // it tells the new value
+                // The response contains the new value.
+                return !o.IsCertain || !answer.ValueKnown || answer.Value == value;
             case OperationKind.Touch:
                 wrote = now is not null;
                 return seen && (told is null || told == wrote);
@@ -110,7 +123,7 @@ internal sealed class RegisterModel(bool useVersions)
                     value = null;
                 return true;
             default:
-                throw new ArgumentOutOfRangeException(nameof(o), o.Kind, "A kind that the model does not know.");
+                throw new ArgumentOutOfRangeException(nameof(o), o.Kind, "The register model does not support this operation kind.");
         }
     }
 
@@ -122,14 +135,18 @@ internal sealed class RegisterModel(bool useVersions)
 
     private static bool TryIncrement(Operation o, string? now, ref string? value, ref bool wrote)
     {
-        // No number there, or too large a sum: the store refuses, so such an increment is never answered Done.
+        // The store rejects an increment of a non-numeric value and an increment that overflows, so neither can have completed
+        // successfully.
         if (!TryNumber(now, out var old) || WouldOverflow(old, o.Delta))
             return !o.IsCertain;
         (value, wrote) = (Text(old + o.Delta), true);
         return !o.IsCertain || o.Answer.Number is not { } number || number == old + o.Delta;
     }
 
-    /// <summary>Values that are put lie further apart than counting goes.</summary>
+    /// <summary>
+    /// Returns true if the current value can result from incrementing the first value. Written values are at least
+    /// <see cref="CountedUpTo"/> apart.
+    /// </summary>
     private static bool IsCountedFrom(string first, string now) =>
         TryNumber(first, out var from) && TryNumber(now, out var to) && to / CountedUpTo == from / CountedUpTo;
 
@@ -153,7 +170,7 @@ internal sealed class RegisterModel(bool useVersions)
             next = new RegisterState(value, version, Above: false);
             return wrote ? version > state.Low : state.CanBeAt(version);
         }
-        // Before any version was named there is nothing to be above of; keeping Above off there keeps states few.
+        // The bound is not made strict before any version has been reported, which keeps the number of distinct states small.
         if (wrote && state.Low != default)
             next = next with { Above = true };
         return true;
@@ -202,7 +219,8 @@ internal sealed class RegisterModel(bool useVersions)
             return true;
         if (o.NamedVersion == expected)
             return false;
-        // The version was not the expected one. If that is the lowest it can be, it has moved on.
+        // The version differs from the expected version. If the expected version was the lower bound, the version must now be
+        // strictly greater.
         var moved = state.Low == expected && state.Low != default ? state with { Above = true } : state;
         return TryVersion(o, moved, state.Value, wrote: false, out next);
     }

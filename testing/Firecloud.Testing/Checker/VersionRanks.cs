@@ -1,17 +1,17 @@
-// VersionRanks.cs - the order among operations that follows from the versions in their answers alone.
+// The partial order of operations that follows from the versions in their responses.
 //
-// In every order that the model accepts, named versions never fall, and the write that made a version comes before those that
-// saw it. So an operation that names a version can only be placed when all certain ones with a lower rank are. The model
-// would reject the others too, but only after the search has followed them for a while: this changes the time, not the
-// verdict. Where all answers carry versions, what is left to search is next to nothing.
+// In every valid order, reported versions never decrease, and the write of a version precedes the reads of that version. An
+// operation that reports a version can therefore be placed only after all completed operations with a lower rank. The model would
+// eventually reject the other orders too, so this pruning changes only the running time. If all responses carry versions, almost
+// no search remains.
 namespace Firecloud.Testing.Checker;
 
 internal sealed class VersionRanks
 {
     private const int Unranked = -1;
-    private readonly int[] _rank; // per operation
-    private readonly int[] _missing; // per rank: operations not placed
-    private int _lowest; // the lowest rank with operations missing
+    private readonly int[] _rank; // The rank of each operation.
+    private readonly int[] _missing; // For each rank, the number of operations that are not placed yet.
+    private int _lowest; // The lowest rank that has unplaced operations.
 
     public VersionRanks(IReadOnlyList<Operation> operations, bool enabled)
     {

@@ -1,24 +1,30 @@
-// WatchChecker.cs - judges what one watcher was told, beside the history of those who wrote (protocol.md section 12).
+// Checks the events that one watcher received against the history of the writers (see watches in docs/protocol.md). There are
+// three checks.
 //
-// CHOSEN   each value told is put into the history as a get that ended then: that history has to be linearizable.
-// ORDER    a key's versions do not go down, a value does not come back after its removal, and only a delete removes one.
-// MISSED   in the end he knows what is there. After a gap he is told everything anew, so what he knew before counts for nothing.
-// WATCH    a later write of a key hides that one was missed: writers have to leave their keys alone soon.
+// 1. Every reported value must be chosen. Each value is added to the history as a get that ended at the time of the event, and
+// that history must be linearizable.
+//
+// 2. Events must be in order. The versions of a key never decrease, a value does not return after its removal, and only a delete
+// removes a value.
+//
+// 3. No change may be missed, so the watcher must know the final state of every key. Only the events after the last gap count.
+//
+// A later write of a key hides a missed change, so writers should stop writing each key soon.
 namespace Firecloud.Testing.Checker;
 
-/// <summary>One thing that a watcher was told.</summary>
-/// <param name="At">When, by <see cref="HistoryRecorder.Now"/>.</param>
-/// <param name="Key">The key; null for a gap.</param>
-/// <param name="Value">Its value; null where it has none.</param>
-/// <param name="Version">Of the value.</param>
+/// <summary>One event that a watcher received.</summary>
+/// <param name="At">The time of the event, from <see cref="HistoryRecorder.Now"/>.</param>
+/// <param name="Key">The key that changed, or null for a gap event.</param>
+/// <param name="Value">The key's value, or null if the key is absent.</param>
+/// <param name="Version">The version of the value.</param>
 public sealed record Told(long At, string? Key, string? Value = null, HistoryVersion Version = default);
 
 public static class WatchChecker
 {
-    /// <summary>What is wrong, in words; nothing where all is well.</summary>
-    /// <param name="history">Of all who wrote the keys.</param>
-    /// <param name="told">What the watcher was told, in order.</param>
-    /// <param name="there">The keys that have a value in the end.</param>
+    /// <summary>Returns a description of each violation. The result is empty if the watcher's events are correct.</summary>
+    /// <param name="history">The operations of all clients that wrote the keys.</param>
+    /// <param name="told">The events that the watcher received, in order.</param>
+    /// <param name="there">The final values of the keys that exist at the end of the test.</param>
     public static IEnumerable<string> Check(
         IReadOnlyList<Operation> history,
         IReadOnlyList<Told> told,
@@ -35,7 +41,7 @@ public static class WatchChecker
         return from key in known.Keys.Union(there.Keys)
             let his = known.GetValueOrDefault(key)
             where his != there.GetValueOrDefault(key)
-            select $"missed: knows {key} as {his ?? "absent"}, it is {there.GetValueOrDefault(key, "absent")}";
+            select $"missed: the watcher last saw {key} as {his ?? "absent"}, but it is {there.GetValueOrDefault(key, "absent")}";
     }
 
     private static IEnumerable<string> Unchosen(IReadOnlyList<Operation> history, IReadOnlyList<Told> told)
@@ -58,7 +64,7 @@ public static class WatchChecker
             foreach (var state in states)
             {
                 if (state.Value is null && last is not null && !deletes[states.Key].Any(d => d.Call < state.At))
-                    yield return $"order: {states.Key} is absent after {last.Value}, and nobody has deleted it";
+                    yield return $"order: {states.Key} is absent after {last.Value}, but no client has deleted it";
                 if (state.Value is not null && (state.Version < last?.Version || (isRemoved && state.Version == last?.Version)))
                     yield return $"order: {states.Key} goes back to {state.Value}";
                 (last, isRemoved) = state.Value is null ? (last, true) : (state, false);

@@ -1,5 +1,5 @@
-// CheckedLoad.cs - runs clients that read and write while a test injects faults. Every call and its result are recorded,
-// and the history is checked at the end.
+// Runs clients that read and write while a test injects faults. Every call and its result are recorded, and the history is
+// checked at the end.
 using System.Diagnostics;
 using System.Globalization;
 using Firecloud.Client;
@@ -8,11 +8,11 @@ using Xunit;
 
 namespace Firecloud.Testing;
 
-/// <summary>What a load came to.</summary>
-/// <param name="Done">Operations done.</param>
-/// <param name="Refused">Operations refused.</param>
-/// <param name="Unknown">Operations of which nothing is known.</param>
-/// <param name="LongestMs">The longest that any client waited for a response.</param>
+/// <summary>The summary of a completed load run.</summary>
+/// <param name="Done">The number of operations that completed successfully.</param>
+/// <param name="Refused">The number of operations that were refused.</param>
+/// <param name="Unknown">The number of operations with an unknown outcome.</param>
+/// <param name="LongestMs">The longest time that any client waited for a response, in milliseconds.</param>
 internal sealed record LoadResult(int Done, int Refused, int Unknown, double LongestMs)
 {
     public override string ToString() =>

@@ -4,7 +4,7 @@ using System.Text;
 
 namespace Firecloud.Testing;
 
-/// <summary>One connection to a server of the Redis protocol, with nothing between the test and its bytes.</summary>
+/// <summary>A minimal Redis protocol (RESP) connection that gives tests direct control over the bytes sent.</summary>
 internal sealed class RespClient : IAsyncDisposable
 {
     private readonly TcpClient _tcp;
@@ -17,12 +17,12 @@ internal sealed class RespClient : IAsyncDisposable
 
     public Socket Socket => _tcp.Client;
 
-    /// <summary>Connects.</summary>
-    /// <param name="host">An address.</param>
-    /// <param name="port">The port.</param>
-    /// <param name="wrap">Puts TLS around the stream; null for none.</param>
-    /// <param name="cancellationToken">Gives up.</param>
-    /// <exception cref="SocketException">Nobody listens.</exception>
+    /// <summary>Connects to a RESP server.</summary>
+    /// <param name="host">The server's host name or IP address.</param>
+    /// <param name="port">The server's TCP port.</param>
+    /// <param name="wrap">A function that wraps the stream in TLS, or null for a plain connection.</param>
+    /// <param name="cancellationToken">A token that cancels the connection attempt.</param>
+    /// <exception cref="SocketException">No server is listening on the port.</exception>
     public static async Task<RespClient> ConnectAsync(
         string host,
         int port,
@@ -43,7 +43,7 @@ internal sealed class RespClient : IAsyncDisposable
         }
     }
 
-    /// <summary>Asks a server on this machine one thing by a connection of its own.</summary>
+    /// <summary>Sends one command to a local server over a new connection and returns the reply.</summary>
     public static async Task<RespReply> AskOnceAsync(int port, params string[] words)
     {
         using var late = new CancellationTokenSource(TimeSpan.FromSeconds(10));
@@ -51,7 +51,7 @@ internal sealed class RespClient : IAsyncDisposable
         return await client.AskAsync(words, late.Token);
     }
 
-    /// <summary>A command as it is sent.</summary>
+    /// <summary>Encodes a command as a RESP array of bulk strings.</summary>
     public static byte[] Bytes(params byte[][] words)
     {
         using var bytes = new MemoryStream();
@@ -68,7 +68,7 @@ internal sealed class RespClient : IAsyncDisposable
     /// <inheritdoc cref="Bytes(byte[][])"/>
     public static byte[] Bytes(params string[] words) => Bytes([.. words.Select(Encoding.UTF8.GetBytes)]);
 
-    /// <summary>Sends a command and reads its answer.</summary>
+    /// <summary>Sends a command and reads its reply.</summary>
     /// <exception cref="IOException">The server closed the connection.</exception>
     public async Task<RespReply> AskAsync(string[] words, CancellationToken cancellationToken)
     {
@@ -82,9 +82,9 @@ internal sealed class RespClient : IAsyncDisposable
         await _stream.FlushAsync(cancellationToken);
     }
 
-    /// <summary>The next answer; null where the server has closed the connection before it.</summary>
-    /// <exception cref="FormatException">What came is none.</exception>
-    /// <exception cref="IOException">The connection broke.</exception>
+    /// <summary>Reads the next reply, or returns null if the server has closed the connection.</summary>
+    /// <exception cref="FormatException">The received data is not a valid RESP reply.</exception>
+    /// <exception cref="IOException">The connection failed.</exception>
     public async ValueTask<RespReply?> ReadAsync(CancellationToken cancellationToken)
     {
         if (await LineAsync(cancellationToken) is not { Length: > 0 } line)
@@ -107,7 +107,7 @@ internal sealed class RespClient : IAsyncDisposable
             case '%':
                 return new RespReply(kind, [], await ManyAsync(2 * Number(rest), cancellationToken));
             default:
-                throw new FormatException($"'{line}' begins no answer.");
+                throw new FormatException($"The line '{line}' is not the start of a RESP reply.");
         }
     }
 
@@ -121,7 +121,7 @@ internal sealed class RespClient : IAsyncDisposable
     {
         var items = new RespReply[count];
         for (var i = 0; i < count; i++)
-            items[i] = await ReadAsync(cancellationToken) ?? throw new EndOfStreamException("An answer ends half way.");
+            items[i] = await ReadAsync(cancellationToken) ?? throw new EndOfStreamException("The connection closed in the middle of a reply.");
         return items;
     }
 
@@ -131,7 +131,7 @@ internal sealed class RespClient : IAsyncDisposable
         for (var done = 0; done < bytes.Length; )
         {
             if (_read == _filled && !await FillAsync(cancellationToken))
-                throw new EndOfStreamException("An answer ends half way.");
+                throw new EndOfStreamException("The connection closed in the middle of a reply.");
             var part = Math.Min(_filled - _read, bytes.Length - done);
             _buffer.AsSpan(_read, part).CopyTo(bytes.AsSpan(done));
             (_read, done) = (_read + part, done + part);

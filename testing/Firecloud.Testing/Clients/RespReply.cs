@@ -3,10 +3,10 @@ using System.Text;
 
 namespace Firecloud.Testing;
 
-/// <summary>An answer of the Redis protocol.</summary>
-/// <param name="Kind">The sign that it began with: + - : , # _ $ = * ~ &gt; %</param>
-/// <param name="Bytes">Of a text its bytes, else the rest of the line; null for nothing.</param>
-/// <param name="Items">Of a list its items; of a map keys and values by turns.</param>
+/// <summary>A reply in the Redis protocol (RESP).</summary>
+/// <param name="Kind">The RESP type prefix, which is one of + - : , # _ $ = * ~ &gt; %.</param>
+/// <param name="Bytes">The content of a bulk string, or the rest of the line for a simple type. Null for a RESP null.</param>
+/// <param name="Items">The elements of an array, or the alternating keys and values of a map.</param>
 internal sealed record RespReply(char Kind, byte[]? Bytes, IReadOnlyList<RespReply> Items)
 {
     public bool IsError => Kind == '-';
@@ -17,7 +17,9 @@ internal sealed record RespReply(char Kind, byte[]? Bytes, IReadOnlyList<RespRep
 
     public long Number => long.Parse(Text, CultureInfo.InvariantCulture);
 
-    /// <summary>+OK, -ERR …, :1, "bulk", nil, [a, b], {k: v}: so that answers can be compared with expected ones.</summary>
+    /// <summary>
+    /// Formats the reply for comparison with expected text, for example +OK, -ERR …, :1, "bulk", nil, [a, b] or {k: v}.
+    /// </summary>
     public override string ToString() =>
         Kind switch
         {

@@ -3,7 +3,8 @@ using System.Net.Sockets;
 namespace Firecloud.Testing;
 
 /// <summary>
-/// A connection to a node on this machine whose answers are texts to compare: +OK, -ERR …, :1, "bulk", nil, [a, b], {k: v}.
+/// A RESP connection to a local node that returns replies as text for assertions, for example +OK, -ERR …, :1, "bulk", nil, [a,
+/// b] or {k: v}.
 /// </summary>
 internal sealed class RespTestClient : IAsyncDisposable
 {
@@ -31,7 +32,7 @@ internal sealed class RespTestClient : IAsyncDisposable
         return await ReadAsync() ?? throw new IOException("The server closed the connection.");
     }
 
-    /// <summary>Several commands, then as many answers.</summary>
+    /// <summary>Sends several commands in one write and then reads one reply for each command.</summary>
     public async Task<string[]> PipelineAsync(params string[][] commands)
     {
         await SendAsync([.. commands.SelectMany(c => RespClient.Bytes(c))]);
@@ -43,7 +44,7 @@ internal sealed class RespTestClient : IAsyncDisposable
 
     public Task SendAsync(byte[] bytes) => _client.SendAsync(bytes, CancellationToken.None);
 
-    /// <summary>The next answer as text; null when the server has closed the connection.</summary>
+    /// <summary>Reads the next reply as text, or returns null if the server has closed the connection.</summary>
     public async Task<string?> ReadAsync()
     {
         using var late = new CancellationTokenSource(Patience);

@@ -5,7 +5,8 @@ using System.Text;
 namespace Firecloud.Testing;
 
 /// <summary>
-/// A client of text datagrams. It sends a request again each second until it is answered, as every client has to.
+/// A client for the text datagram protocol. It retransmits a request every second until a response arrives, as the protocol
+/// requires.
 /// </summary>
 internal sealed class TextAsker : IDisposable
 {
@@ -16,12 +17,13 @@ internal sealed class TextAsker : IDisposable
 
     public EndPoint Address => _socket.Client.LocalEndPoint!;
 
-    /// <summary>Asks a node of this machine.</summary>
-    /// <param name="port">The node's.</param>
-    /// <param name="request">A request whose last word is its id in brackets. Answers of other ids are left over from earlier
-    /// requests.</param>
-    /// <returns>The answer.</returns>
-    /// <exception cref="OperationCanceledException">None came within half a minute.</exception>
+    /// <summary>Sends a request to a local node and waits for the matching response.</summary>
+    /// <param name="port">The node's UDP port.</param>
+    /// <param name="request">
+    /// A request that ends with its ID in brackets. Responses with other IDs belong to earlier requests and are ignored.
+    /// </param>
+    /// <returns>The text of the response.</returns>
+    /// <exception cref="OperationCanceledException">No response arrived within 30 seconds.</exception>
     public async Task<string> AskAsync(int port, string request)
     {
         var id = request[request.LastIndexOf('[')..];
@@ -42,7 +44,7 @@ internal sealed class TextAsker : IDisposable
             }
             catch (OperationCanceledException) when (!late.IsCancellationRequested)
             {
-                // A datagram was lost, or the machine is busy.
+                // Retransmit the request, because a datagram was lost or the machine is busy.
             }
         }
     }

@@ -1,4 +1,4 @@
-// InProcessCluster.Servers.cs - the RESP and HTTP servers of in-process nodes. A server stops together with its node.
+// The RESP and HTTP servers of in-process nodes. A server stops together with its node.
 using System.Collections.Concurrent;
 using Firecloud.Host.Resp;
 using Firecloud.Host.Web;
@@ -12,14 +12,14 @@ internal sealed partial class InProcessCluster
     private readonly ConcurrentDictionary<int, int> _respPorts = [];
 
     /// <summary>Starts a cluster with a RESP server on every node.</summary>
-    /// <param name="respSettings">HOCON for the section firecloud.resp.</param>
+    /// <param name="respSettings">HOCON settings for the <c>firecloud.resp</c> section.</param>
     /// <param name="votes">The votes of each member. The default is 2, 1, 1, 1.</param>
     public static Task<InProcessCluster> StartWithRespAsync(string respSettings = "", params int[] votes) =>
         StartWithRespAsync(respSettings, "", votes);
 
     /// <summary>Starts a cluster with a RESP server on every node.</summary>
-    /// <param name="respSettings">HOCON for the section firecloud.resp.</param>
-    /// <param name="settings">HOCON for other sections.</param>
+    /// <param name="respSettings">HOCON settings for the <c>firecloud.resp</c> section.</param>
+    /// <param name="settings">HOCON settings for all other sections.</param>
     /// <param name="votes">The votes of each member. An empty array means 2, 1, 1, 1.</param>
     /// <param name="time">The clock of all nodes, or null for the system clock.</param>
     public static async Task<InProcessCluster> StartWithRespAsync(

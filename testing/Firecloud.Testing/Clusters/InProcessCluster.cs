@@ -1,5 +1,5 @@
-// InProcessCluster.cs - several nodes in one process: an ActorSystem each, over the real UDP transport, on ports that the system
-// picked. A crash closes the socket without a word, as a killed process would.
+// Runs several nodes in one process, each with its own ActorSystem, over the real UDP transport on free loopback ports. A
+// simulated crash closes the socket without notifying the peers, as a killed process would.
 using System.Text;
 using Akka.Actor;
 using Akka.Configuration;
@@ -12,7 +12,7 @@ using Xunit;
 
 namespace Firecloud.Testing;
 
-/// <summary>Nodes of one cluster in this process.</summary>
+/// <summary>A cluster whose nodes all run in the test process.</summary>
 internal sealed partial class InProcessCluster : IAsyncDisposable
 {
     private static readonly TimeSpan Patience = TimeSpan.FromSeconds(60);
@@ -52,10 +52,10 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
             """;
     }
 
-    /// <summary>Of the members that there are from the beginning, then of the spares.</summary>
+    /// <summary>Gets the UDP ports of the initial members, followed by those of the spare nodes.</summary>
     public int[] Ports { get; }
 
-    /// <summary>How many members there are from the beginning.</summary>
+    /// <summary>Gets the number of initial members.</summary>
     public int Count { get; }
 
     /// <param name="votes">The votes of each member.</param>
@@ -102,14 +102,14 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
 
     public IEnumerable<int> Up => Enumerable.Range(0, _systems.Length).Where(IsUp);
 
-    /// <summary>Where a node keeps its records.</summary>
+    /// <summary>Returns the data directory of a node.</summary>
     public string FolderOf(int node) => Path.Combine(_folder!, $"node-{node}", "store");
 
-    /// <summary>The disk of a node that is down is replaced by an empty one.</summary>
+    /// <summary>Deletes the data directory of a stopped node, which simulates a disk replacement.</summary>
     public void Wipe(int node) => Directory.Delete(FolderOf(node), recursive: true);
 
-    /// <param name="node">Which one.</param>
-    /// <param name="changed">Settings that go before those of the cluster.</param>
+    /// <param name="node">The index of the node to start.</param>
+    /// <param name="changed">HOCON settings that override the cluster's settings for this node.</param>
     public FirecloudNode StartNode(int node, string changed = "")
     {
         var config = ConfigurationFactory.ParseString(_settings + $"\nfirecloud.node = {node}\n{changed}\n");
@@ -119,17 +119,21 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         return FirecloudNode.Start(system);
     }
 
-    /// <summary>host:port of a node.</summary>
+    /// <summary>Returns the address of a node as <c>host:port</c>.</summary>
     public string NameOf(int node) => $"{_host}:{Ports[node]}";
 
-    /// <summary>Starts a spare as an operator would: with the settings of the others, but for its own place.</summary>
-    /// <param name="node">The spare.</param>
-    /// <param name="place">Which it is to have.</param>
-    /// <param name="folderOf">The node that is at the spare's address from now on; null for a new machine.</param>
+    /// <summary>
+    /// Starts a spare node as an operator would, with the cluster's settings and its own address in the given member slot.
+    /// </summary>
+    /// <param name="node">The index of the spare node.</param>
+    /// <param name="place">The member slot that the spare node will occupy.</param>
+    /// <param name="folderOf">
+    /// The node whose data directory the spare takes over, or null for a new machine with an empty directory.
+    /// </param>
     public FirecloudNode StartSpare(int node, int place, int? folderOf = null)
     {
         var members = Enumerable.Range(0, Math.Max(Count, place + 1)).Select(i => NameOf(i == place ? node : i)).ToArray();
-        // Who has a folder has the settings of before.
+        // A node that takes over an existing data directory keeps the original vote settings.
         var votes = folderOf is null ? $"firecloud.votes = [{string.Join(", ", Enumerable.Repeat(1, members.Length))}]" : "";
         var folder = _folder is null ? "" : $"firecloud.storage.data-dir = \"{FolderOf(folderOf ?? node)}\"";
         return StartNode(
@@ -143,7 +147,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         );
     }
 
-    /// <summary>As kill -9: nobody is told.</summary>
+    /// <summary>Stops a node without notifying its peers, like <c>kill -9</c>.</summary>
     public async Task CrashAsync(int node)
     {
         var system = System(node);
@@ -153,7 +157,7 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         await system.Terminate();
     }
 
-    /// <summary>Cuts, or heals, every link between the two sides, in both directions.</summary>
+    /// <summary>Partitions two groups of nodes from each other in both directions, or heals that partition.</summary>
     public async Task CutAsync(int[] left, int[] right, bool heal = false)
     {
         foreach (var (a, b) in left.SelectMany(l => right.Select(r => (l, r))))
@@ -167,13 +171,14 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
         UdpTransport.Manage(System(at), new SetLinkFault(AddressOf(peer), fault));
 
     /// <summary>
-    /// Waits for a state of a node; with <paramref name="left"/>, what is left to do, for as long as it becomes less.
+    /// Waits until a node's status meets a condition. If <paramref name="left"/> is given, the timeout restarts whenever that
+    /// measure of remaining work decreases.
     /// </summary>
     public async Task UntilAsync(int node, Func<NodeStatus, bool> condition, Func<NodeStatus, long>? left = null)
     {
         var start = DateTime.UtcNow;
         var end = start + Patience;
-        var atLast = end + 4 * Patience; // whatever becomes less
+        var atLast = end + 4 * Patience; // This deadline applies even if the remaining work keeps decreasing.
         var least = long.MaxValue;
         NodeStatus? last = null;
         while (DateTime.UtcNow < end && DateTime.UtcNow < atLast)
@@ -185,10 +190,10 @@ internal sealed partial class InProcessCluster : IAsyncDisposable
                 (least, end) = (left(last), DateTime.UtcNow + Patience);
             await Polling.DelayAsync(DateTime.UtcNow - start);
         }
-        Assert.Fail($"Node {node} did not get there: {Encoding.UTF8.GetString(last!.ToJson())}");
+        Assert.Fail($"Node {node} did not reach the expected state: {Encoding.UTF8.GetString(last!.ToJson())}");
     }
 
-    /// <summary>Waits until every live node sees that these, and only these, are reachable.</summary>
+    /// <summary>Waits until every running node reports the given nodes as unreachable.</summary>
     public async Task UntilSeenAsync(params int[] down)
     {
         foreach (var node in Up.ToArray())

@@ -1,5 +1,5 @@
-// ProcessCluster.Requests.cs - sends requests to the nodes through the command line, the client library and the text protocol.
-// A node executes a text request itself, so tests use that protocol to address one particular node.
+// Sends requests to the nodes through the command line, the client library and the text protocol. A node executes a text request
+// itself, so tests use that protocol to address one particular node.
 using System.Diagnostics;
 using System.Net.Sockets;
 using System.Text;

@@ -1,5 +1,5 @@
-// ProcessCluster.Scripts.cs - starts the nodes with scripts/launch.sh, for benchmarks that measure the script itself. These nodes
-// are not child processes, so only scripts/kill.sh can stop them and Node(i) is not available.
+// Starts the nodes with scripts/launch.sh, for benchmarks that measure the script itself. These nodes are not child processes, so
+// only scripts/kill.sh can stop them and Node(i) is not available.
 using System.Diagnostics;
 
 namespace Firecloud.Testing;

@@ -1,12 +1,12 @@
-// ProcessCluster.cs - configures, starts and stops nodes that are processes of Firecloud.Host. The integration tests, the
-// benchmarks and the fault lab all use this harness. InProcessCluster is its in-process counterpart.
+// Configures, starts and stops nodes that run as Firecloud.Host processes. The integration tests, the benchmarks and the
+// fault-injection tests all use this harness. InProcessCluster is its in-process counterpart.
 using System.Collections.Concurrent;
 using System.Globalization;
 using Firecloud.Client;
 
 namespace Firecloud.Testing;
 
-/// <summary>A cluster in which every node is a process.</summary>
+/// <summary>A cluster in which every node is a separate process.</summary>
 internal sealed partial class ProcessCluster : IAsyncDisposable
 {
     // With this buffer, even a short test makes the store flush and compact.
@@ -66,7 +66,7 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     /// <summary>Starts a loopback cluster with a small write buffer and waits until it has formed.</summary>
     /// <param name="onDisk">Whether the nodes store their records in a temporary directory instead of in memory.</param>
     /// <param name="respPorts">The RESP port of each node. Null disables RESP.</param>
-    /// <param name="dll">Another build of Firecloud.Host, for the first start only.</param>
+    /// <param name="dll">The path of an alternative Firecloud.Host build, which is used for the first start only.</param>
     /// <param name="heapLimit">The heap limit of each node in bytes, for the first start only. Zero means no limit.</param>
     /// <param name="votes">The votes of each member, and thereby the number of nodes. The default is 2, 1, 1, 1.</param>
     public static Task<ProcessCluster> StartAsync(
@@ -113,8 +113,8 @@ internal sealed partial class ProcessCluster : IAsyncDisposable
     public string ConfigFile(int node) => Path.Combine(Folder, $"node-{node}.conf");
 
     /// <summary>Starts a node that is not running, without waiting for it.</summary>
-    /// <param name="node">The node.</param>
-    /// <param name="dll">Another build of Firecloud.Host.</param>
+    /// <param name="node">The index of the node to start.</param>
+    /// <param name="dll">The path of an alternative Firecloud.Host build, or null for the default build.</param>
     /// <param name="heapLimit">The heap limit in bytes. Zero means no limit.</param>
     /// <param name="environment">Additional environment variables.</param>
     public ServerProcess Start(

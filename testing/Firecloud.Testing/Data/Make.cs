@@ -1,4 +1,4 @@
-// Make.cs - short names for what the tests of this folder build again and again.
+// Factory methods for the protocol values that many tests need.
 using System.Text;
 using Firecloud.Protocol;
 using Record = Firecloud.Protocol.Record;
@@ -33,14 +33,14 @@ internal static class Make
 
     public static Operation Put(string value) => Operation.Put(Bytes(value));
 
-    /// <summary>Keeps a record as whoever takes one does it: its ballot is promised.</summary>
+    /// <summary>Stores a record and raises the shard's promised ballot to the record's ballot, as a replica does.</summary>
     public static void Keep(this IRecordStore store, int shard, Key key, StoredRecord stored)
     {
         store.RaisePromised(shard, stored.Record.Version.Ballot);
         store.Replace(shard, key, store.GetFacts(shard, key), stored);
     }
 
-    /// <summary>Removes a tombstone.</summary>
+    /// <summary>Removes a tombstone from the store.</summary>
     public static void Remove(this IRecordStore store, int shard, Key key) =>
         store.Replace(shard, key, store.GetFacts(shard, key), StoredRecord.None);
 
@@ -54,7 +54,7 @@ internal static class Make
         Key? key = null
     ) => new(Id(number), key ?? Key, operation, attempt, named, floor, mode);
 
-    /// <summary>A record as a blind put of an owner leaves it.</summary>
+    /// <summary>Creates the record that a shard owner's blind put would write.</summary>
     public static Record Written(EntryVersion version, string? value, ulong number = 900) =>
         Record.Blind(version, Id(number), Decision.Write(value is null ? null : Bytes(value), 0, false));
 }

@@ -1,4 +1,4 @@
-// StoreFixture.cs - stores of both kinds in folders of their own, records of every shape, and the comparison of two stores.
+// Test helpers that open in-memory and RocksDB stores in temporary directories, generate random records, and compare stores.
 using Firecloud.Actors.Storage;
 using Firecloud.Protocol;
 using RocksDbSharp;
@@ -7,7 +7,7 @@ using Record = Firecloud.Protocol.Record;
 
 namespace Firecloud.Testing;
 
-/// <summary>A folder that goes when the test ends, and copies of it.</summary>
+/// <summary>Owns a temporary data directory and its copies, which are deleted when the test ends.</summary>
 internal sealed class StoreFixture : IDisposable
 {
     public const int Shards = 4;
@@ -19,7 +19,7 @@ internal sealed class StoreFixture : IDisposable
 
     public StoreFixture() => Folder = Path.Combine(_root, "store");
 
-    /// <summary>Where the next store is opened.</summary>
+    /// <summary>Gets the directory in which the next store is opened.</summary>
     public string Folder { get; private set; }
 
     public RocksStoreOptions Options =>
@@ -50,7 +50,7 @@ internal sealed class StoreFixture : IDisposable
     }
 
     /// <summary>
-    /// Goes on with the folder as it is now, as after a loss of power: what is in memory only is not in the copy.
+    /// Simulates a power loss by switching to a copy of the data directory. Data that exists only in memory is not in the copy.
     /// </summary>
     public void Crash()
     {
@@ -60,17 +60,18 @@ internal sealed class StoreFixture : IDisposable
         Folder = copy;
     }
 
-    // A copy of one moment: RocksDB merges files in the background, and each merge makes new ones and deletes old ones.
+    // Returns false if the file list changed during the copy. A background compaction creates and deletes files, which would make
+    // the copy inconsistent.
     private static bool TryCopy(string from, string to)
     {
         Directory.CreateDirectory(to);
-        // How far it was synced goes first: a batch that is synced meanwhile must not be in it without being in the log.
+        // The sync marker is copied first, so that it never refers to a batch that is missing from the copied log.
         var files = Listed();
         try
         {
             foreach (var file in files)
             {
-                // To open and close LOCK would end the lock of this process (POSIX).
+                // The LOCK file is skipped, because closing any descriptor of it releases the POSIX lock that this process holds.
                 if (Path.GetFileName(file) is not ("LOCK" or DiskSpace.Name))
                     File.Copy(file, Path.Combine(to, Path.GetFileName(file)));
             }
@@ -90,10 +91,10 @@ internal sealed class StoreFixture : IDisposable
             ];
     }
 
-    /// <summary>Goes on with the folder that was first.</summary>
+    /// <summary>Switches back to the original data directory.</summary>
     public void Back() => Folder = Path.Combine(_root, "store");
 
-    /// <summary>Changes what is stored behind the store's back, with RocksDB's own sums kept right.</summary>
+    /// <summary>Modifies the database directly, bypassing the record store. RocksDB's own checksums remain valid.</summary>
     public void Change(Action<RocksDb> change)
     {
         using var db = RocksDb.Open(new DbOptions(), Folder);
@@ -118,7 +119,7 @@ internal sealed class StoreFixture : IDisposable
 
     public static Record Value(ulong sequence, string? value) => Make.Written(Make.Version(1, sequence), value);
 
-    /// <summary>A record with any of its parts.</summary>
+    /// <summary>Creates a record with a random combination of optional fields.</summary>
     public static StoredRecord Any(Random random, EntryVersion version)
     {
         var value = random.Next(3) == 0 ? null : Bytes(random);

@@ -1,5 +1,5 @@
-// TestSecrets.cs - secrets of tests, each 32 random bytes as the settings demand. They, and the clients' secrets derived from
-// them, have key ids that differ.
+// Secrets for tests, each 32 random bytes as the settings require. These secrets and the client secrets derived from them all
+// have distinct key IDs.
 namespace Firecloud.Testing;
 
 internal static class TestSecrets
@@ -10,7 +10,7 @@ internal static class TestSecrets
     public const string Clients = "0epx-dBg3PpL9pKMegWM__lLpmNoJUo4P1lIOjkdq88";
     public const string Other = "JU9aK1eEly2johqcvj8sGladucTNmRz28aAw4hYyhA0";
 
-    /// <summary>Writes a file that its owner alone can read, as the settings demand.</summary>
+    /// <summary>Writes a file that only its owner can read, as the settings require for secret files.</summary>
     public static async Task WriteAsync(string file, string text)
     {
         await File.WriteAllTextAsync(file, text);

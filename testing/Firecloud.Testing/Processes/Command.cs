@@ -5,10 +5,10 @@ using CliWrap;
 
 namespace Firecloud.Testing;
 
-/// <summary>A process that ran to its end.</summary>
-/// <param name="ExitCode">What it returned.</param>
-/// <param name="Output">What it printed.</param>
-/// <param name="Errors">What it printed to the error stream.</param>
+/// <summary>The result of a process that has exited.</summary>
+/// <param name="ExitCode">The exit code of the process.</param>
+/// <param name="Output">The text that the process wrote to standard output.</param>
+/// <param name="Errors">The text that the process wrote to standard error.</param>
 internal sealed record Finished(int ExitCode, string Output, string Errors)
 {
     /// <summary>Returns the exit code and both output streams, for use in assertion messages.</summary>
@@ -24,13 +24,13 @@ internal static class Command
     public static string HostDll { get; } =
         Environment.GetEnvironmentVariable("FIRECLOUD_DLL") ?? Path.Combine(AppContext.BaseDirectory, "Firecloud.Host.dll");
 
-    /// <summary>The folder with Firecloud.sln.</summary>
+    /// <summary>Gets the repository root, which is the directory that contains Firecloud.sln.</summary>
     public static string Root { get; } = FindRoot();
 
-    /// <summary>Firecloud.Host with these arguments.</summary>
+    /// <summary>Creates a command that runs Firecloud.Host with the given arguments.</summary>
     public static ProcessStartInfo Host(params string[] arguments) => Of(HostDll, arguments);
 
-    /// <summary>A program of .NET with these arguments.</summary>
+    /// <summary>Creates a command that runs a .NET assembly with the given arguments.</summary>
     public static ProcessStartInfo Of(string dll, params string[] arguments) => Program("dotnet", [dll, .. arguments]);
 
     public static ProcessStartInfo Program(string name, params string[] arguments) =>
@@ -42,11 +42,11 @@ internal static class Command
             WorkingDirectory = Path.GetTempPath(),
         };
 
-    /// <summary>Whether a program is installed.</summary>
+    /// <summary>Returns true if a program is installed.</summary>
     public static bool IsInstalled(string program) => Find(program) is not null;
 
     /// <summary>
-    /// Where a program is: in PATH, where the administrator's are, or among the user's tools of .NET; null where it is nowhere.
+    /// Returns the path of a program in PATH, the sbin directories or the user's .NET tools, or null if it is not found.
     /// </summary>
     public static string? Find(string program) =>
         $"{Environment.GetEnvironmentVariable("PATH")}:/usr/sbin:/sbin:{Environment.GetEnvironmentVariable("HOME")}/.dotnet/tools"
@@ -63,8 +63,8 @@ internal static class Command
     }
 
     /// <summary>Runs a command to completion and captures its output.</summary>
-    /// <param name="info">The command.</param>
-    /// <param name="input">The text for its standard input.</param>
+    /// <param name="info">The command to run.</param>
+    /// <param name="input">The text to write to the command's standard input.</param>
     /// <param name="patience">The timeout after which the process tree is killed. The default is two minutes.</param>
     /// <exception cref="SetupException">The program is not installed.</exception>
     /// <exception cref="TimeoutException">The timeout expired. The message contains the output so far.</exception>
@@ -123,7 +123,7 @@ internal static class Command
         }
         catch (Win32Exception e)
         {
-            throw new SetupException($"{info.FileName} can't be run: {e.GetBaseException().Message}. Install it.");
+            throw new SetupException($"{info.FileName} could not be started: {e.GetBaseException().Message}. Install the program.");
         }
     }
 

@@ -2,18 +2,18 @@ using System.Globalization;
 
 namespace Firecloud.Testing;
 
-/// <summary>One member of etcd, as a command line. Default settings, but for what is given here.</summary>
-/// <param name="Number">Its place in the group, from 0.</param>
-/// <param name="PeerUrl">Where the others reach it.</param>
-/// <param name="ClientUrl">Where clients reach it.</param>
+/// <summary>Builds the command line for one etcd member. All other etcd settings keep their defaults.</summary>
+/// <param name="Number">The zero-based index of the member in the etcd cluster.</param>
+/// <param name="PeerUrl">The URL at which the other etcd members reach this member.</param>
+/// <param name="ClientUrl">The URL at which clients reach this member.</param>
 internal sealed record EtcdMember(int Number, string PeerUrl, string ClientUrl)
 {
     public string Name => string.Create(CultureInfo.InvariantCulture, $"m{Number}");
 
-    /// <summary>What etcd is started with.</summary>
-    /// <param name="group">All members.</param>
-    /// <param name="folder">Where it keeps its data.</param>
-    /// <param name="more">Further arguments.</param>
+    /// <summary>Returns the command-line arguments that start this etcd member.</summary>
+    /// <param name="group">All members of the etcd cluster.</param>
+    /// <param name="folder">The member's data directory.</param>
+    /// <param name="more">Additional command-line arguments.</param>
     public string[] Arguments(IEnumerable<EtcdMember> group, string folder, params string[] more) =>
         [
             "--name",

@@ -1,6 +1,6 @@
 namespace Firecloud.Testing;
 
-/// <summary>Who may read a file, as chmod has it; Windows has no such modes.</summary>
+/// <summary>Reads and sets Unix file permissions. The methods are not supported on Windows.</summary>
 internal static class FileModes
 {
     public const UnixFileMode OwnFile = UnixFileMode.UserRead | UnixFileMode.UserWrite;

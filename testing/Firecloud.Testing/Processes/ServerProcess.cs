@@ -7,12 +7,15 @@ using CliWrap;
 
 namespace Firecloud.Testing;
 
-/// <summary>A server as a process of its own. All that run are killed by their ids when this process ends by itself.</summary>
+/// <summary>
+/// A server that runs as a child process. All running servers are killed when the current process exits normally.
+/// </summary>
 internal sealed class ServerProcess : IAsyncDisposable
 {
     private const int MostLines = 100_000;
     private const int LastLines = 30;
-    private const double TicksPerSecond = 100; // USER_HZ, the same on all Linux machines
+    // This is USER_HZ, which has the same value on all supported Linux systems.
+    private const double TicksPerSecond = 100;
 
     private static readonly TimeSpan ExitTimeout = TimeSpan.FromMinutes(1);
     private static readonly ConcurrentDictionary<ServerProcess, bool> Running = [];
@@ -33,7 +36,9 @@ internal sealed class ServerProcess : IAsyncDisposable
         _ = Exited.ContinueWith(exited => Running.TryRemove(this, out _), TaskScheduler.Default);
     }
 
-    /// <summary>Occurs when the current process exits, before the servers are killed and the work folders are deleted.</summary>
+    /// <summary>
+    /// Occurs when the current process exits, before the servers are killed and the temporary directories are deleted.
+    /// </summary>
     public static event Action? CleaningUp;
 
     public int Id { get; }
@@ -43,7 +48,7 @@ internal sealed class ServerProcess : IAsyncDisposable
 
     public bool IsRunning => !Exited.IsCompleted;
 
-    /// <summary>What it printed so far, the last 100,000 lines of it.</summary>
+    /// <summary>Gets the last 100,000 lines of the server's output.</summary>
     public string Log
     {
         get
@@ -53,7 +58,7 @@ internal sealed class ServerProcess : IAsyncDisposable
         }
     }
 
-    /// <summary>The last lines that it printed.</summary>
+    /// <summary>Gets the last 30 lines of the server's output.</summary>
     public string LastWords
     {
         get
@@ -63,18 +68,19 @@ internal sealed class ServerProcess : IAsyncDisposable
         }
     }
 
-    /// <summary>User and system time of all its threads so far, seconds, in steps of 10 ms.</summary>
+    /// <summary>Gets the user and system CPU time of the process in seconds, with a resolution of 10 ms.</summary>
     public double CpuSeconds
     {
         get
         {
             var stat = File.ReadAllText($"/proc/{Id}/stat");
-            var fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' '); // the name before it may hold anything
+            // Skip the process name, which may contain spaces and parentheses.
+            var fields = stat[(stat.LastIndexOf(')') + 2)..].Split(' ');
             return (Number(fields[11]) + Number(fields[12])) / TicksPerSecond;
         }
     }
 
-    /// <summary>Memory of its own and shared that it has in RAM, bytes.</summary>
+    /// <summary>Gets the resident set size of the process in bytes, including shared memory.</summary>
     public long ResidentBytes
     {
         get
@@ -84,15 +90,15 @@ internal sealed class ServerProcess : IAsyncDisposable
         }
     }
 
-    /// <summary>Starts Firecloud.Host with these arguments.</summary>
+    /// <summary>Starts Firecloud.Host with the given arguments.</summary>
     public static ServerProcess StartHost(params string[] arguments) => Start(Command.Host(arguments));
 
-    /// <summary>Starts a program.</summary>
-    /// <param name="info">As <see cref="Command.Program"/> makes it.</param>
-    /// <exception cref="SetupException">It is not installed.</exception>
+    /// <summary>Starts a program as a server process.</summary>
+    /// <param name="info">The command to start, as created by <see cref="Command.Program"/>.</param>
+    /// <exception cref="SetupException">The program is not installed.</exception>
     public static ServerProcess Start(ProcessStartInfo info) => new(info);
 
-    /// <summary>From now on SIGINT, SIGTERM and SIGHUP end this process by its exit, so that the servers end with it.</summary>
+    /// <summary>Makes SIGINT, SIGTERM and SIGHUP exit the current process normally, so that the servers are killed too.</summary>
     public static void EndAllAtSignals()
     {
         foreach (var signal in (PosixSignal[])[PosixSignal.SIGINT, PosixSignal.SIGTERM, PosixSignal.SIGHUP])
@@ -105,7 +111,7 @@ internal sealed class ServerProcess : IAsyncDisposable
         }
     }
 
-    /// <summary>Stops all threads of some servers where they are (SIGSTOP), or lets them go on (SIGCONT).</summary>
+    /// <summary>Pauses the given servers with SIGSTOP, or resumes them with SIGCONT.</summary>
     public static async Task PauseAsync(IReadOnlyCollection<ServerProcess> servers, bool pause)
     {
         if (servers.Count == 0)
@@ -114,22 +120,22 @@ internal sealed class ServerProcess : IAsyncDisposable
         await Command.RunAsync(Command.Program("kill", [pause ? "-STOP" : "-CONT", .. ids]));
     }
 
-    /// <summary>As kill -9.</summary>
+    /// <summary>Kills the server with SIGKILL and waits until it has exited.</summary>
     public async Task KillAsync()
     {
         Kill();
         await EndedAsync();
     }
 
-    /// <summary>Waits until it has ended by itself.</summary>
-    /// <exception cref="TimeoutException">It goes on for a minute.</exception>
+    /// <summary>Waits until the server has exited.</summary>
+    /// <exception cref="TimeoutException">The server did not exit within one minute.</exception>
     public Task EndedAsync() => Exited.WaitAsync(ExitTimeout);
 
-    /// <summary>SIGTERM.</summary>
-    /// <returns>A task with the exit code, and the time it took to end.</returns>
+    /// <summary>Sends SIGTERM to the server and waits until it has exited.</summary>
+    /// <returns>The exit code and the time that the server took to exit.</returns>
     public Task<(int ExitCode, TimeSpan Took)> TerminateAsync() => EndAsync("TERM");
 
-    /// <summary>Sends a signal, named without SIG, and waits for the end.</summary>
+    /// <summary>Sends a signal, named without the SIG prefix, and waits until the server has exited.</summary>
     public async Task<(int ExitCode, TimeSpan Took)> EndAsync(string signal)
     {
         var clock = Stopwatch.StartNew();
@@ -150,7 +156,7 @@ internal sealed class ServerProcess : IAsyncDisposable
         }
         catch (InvalidOperationException)
         {
-            // It has just ended.
+            // The process has already exited.
         }
     }
 

@@ -1,4 +1,6 @@
 namespace Firecloud.Testing;
 
-/// <summary>Something can't be run here; the message says what is missing and what to do.</summary>
+/// <summary>
+/// Thrown when a test or benchmark cannot run in this environment. The message states what is missing and how to fix it.
+/// </summary>
 internal sealed class SetupException(string message) : Exception(message);

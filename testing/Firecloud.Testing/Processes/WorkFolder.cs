@@ -2,7 +2,7 @@ using System.Collections.Concurrent;
 
 namespace Firecloud.Testing;
 
-/// <summary>A temporary folder for the data of servers, removed with all in it at the end.</summary>
+/// <summary>A temporary directory for server data, which is deleted with its contents on disposal.</summary>
 internal sealed class WorkFolder : IDisposable
 {
     private static readonly ConcurrentDictionary<string, bool> Folders = [];
@@ -15,7 +15,7 @@ internal sealed class WorkFolder : IDisposable
 
     public string Sub(string name) => Directory.CreateDirectory(System.IO.Path.Combine(Path, name)).FullName;
 
-    /// <summary>Another empty folder at each call.</summary>
+    /// <summary>Creates a new, empty subdirectory with a unique name that starts with <paramref name="name"/>.</summary>
     public string New(string name) => Sub($"{name}-{Interlocked.Increment(ref _last)}");
 
     public static void RemoveAll()

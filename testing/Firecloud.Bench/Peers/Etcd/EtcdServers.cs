@@ -6,7 +6,7 @@ using Grpc.Net.Client;
 
 namespace Firecloud.Bench.Peers.Etcd;
 
-/// <summary>etcd: three members with their default settings, asked by gRPC.</summary>
+/// <summary>Runs a three-member etcd cluster with default settings and accesses it over gRPC.</summary>
 internal sealed class EtcdServers : IPeer
 {
     private const int Members = 3;
@@ -28,7 +28,7 @@ internal sealed class EtcdServers : IPeer
         {
             foreach (var member in members)
             {
-                // The quota is 2 GiB by default, which growth would fill.
+                // Raise the backend quota, because the growth benchmark would exceed the default of 2 GiB.
                 var arguments = member.Arguments(
                     members,
                     Path.Combine(folder, member.Name),
@@ -51,7 +51,10 @@ internal sealed class EtcdServers : IPeer
         }
     }
 
-    /// <summary>At most twelve channels, each a TCP connection, spread over the members and shared by the callers.</summary>
+    /// <summary>
+    /// Creates connections that share at most twelve gRPC channels. Each channel is one TCP connection, and the channels are
+    /// distributed over the members.
+    /// </summary>
     public Task<IReadOnlyList<IConnection>> ConnectAsync(int connections, Dataset data)
     {
         while (_channels.Count < Math.Min(connections, MostChannels))

@@ -3,22 +3,22 @@ using Firecloud.Bench.Load;
 
 namespace Firecloud.Bench.Peers.Resp;
 
-/// <summary>How a server compares and sets.</summary>
+/// <summary>The command that a server uses for compare-and-set.</summary>
 internal enum RespSwap
 {
-    /// <summary>SET with IFEQ, as Valkey and Firecloud have it.</summary>
+    /// <summary>SET with the IFEQ option, which Valkey and Firecloud support.</summary>
     IfEqual,
 
-    /// <summary>A script, as Redis 7 needs it.</summary>
+    /// <summary>A Lua script, which Redis 7 requires.</summary>
     Script,
 }
 
-/// <summary>What differs between servers.</summary>
-/// <param name="Swap">How to compare and set.</param>
-/// <param name="Replicas">Replicas to WAIT for after each write; 0: no WAIT.</param>
+/// <summary>The differences between Redis protocol servers that affect the benchmark commands.</summary>
+/// <param name="Swap">The command to use for compare-and-set.</param>
+/// <param name="Replicas">The number of replicas to WAIT for after each write, or 0 to send no WAIT command.</param>
 internal readonly record struct RespDialect(RespSwap Swap, int Replicas);
 
-/// <summary>Commands that wait to be sent.</summary>
+/// <summary>A buffer of encoded commands that have not been sent yet.</summary>
 internal sealed class RespCommands(RespDialect dialect, Dataset data)
 {
     private byte[] _bytes = new byte[4096];
@@ -113,16 +113,16 @@ internal sealed class RespCommands(RespDialect dialect, Dataset data)
     }
 }
 
-/// <summary>One answer.</summary>
-/// <param name="Type">+ - : or $</param>
-/// <param name="Number">Of : the number; of $ the length of the text, -1 for none; else 0.</param>
-/// <param name="Length">Bytes that it takes.</param>
+/// <summary>The type and size of one RESP reply.</summary>
+/// <param name="Type">The RESP type prefix: '+', '-', ':' or '$'.</param>
+/// <param name="Number">The value of an integer reply, the length of a bulk string (-1 for null), or 0 for other types.</param>
+/// <param name="Length">The total size of the encoded reply, in bytes.</param>
 internal readonly record struct ReplyHead(char Type, long Number, int Length);
 
-/// <summary>Reads answers of RESP2 that are no arrays.</summary>
+/// <summary>Parses RESP2 replies other than arrays.</summary>
 internal static class RespReplies
 {
-    /// <summary>Reads the answer at the beginning; false when its end has not come yet.</summary>
+    /// <summary>Parses the reply at the start of the buffer. Returns false if the reply is incomplete.</summary>
     public static bool TryRead(ReadOnlySpan<byte> bytes, out ReplyHead reply)
     {
         reply = default;
@@ -132,7 +132,7 @@ internal static class RespReplies
         var type = (char)bytes[0];
         long number = 0;
         if ((type is ':' or '$') && !Utf8Parser.TryParse(bytes[1..(end - 1)], out number, out _))
-            type = '?'; // no answer that anybody expects
+            type = '?'; // Mark the reply as malformed, so that the call fails.
         var length = end + 1 + (type == '$' && number >= 0 ? (int)number + 2 : 0);
         reply = new ReplyHead(type, number, length);
         return bytes.Length >= length;

@@ -6,7 +6,8 @@ using Firecloud.Bench.Load;
 namespace Firecloud.Bench.Peers.Resp;
 
 /// <summary>
-/// One TCP connection that speaks the Redis protocol. What is begun while answers are read goes in one system call.
+/// A TCP connection that uses the Redis protocol. Calls that start while replies are being processed are sent together in one
+/// system call.
 /// </summary>
 internal sealed class RespConnection : IConnection
 {
@@ -55,7 +56,7 @@ internal sealed class RespConnection : IConnection
             call.End(done: false);
     }
 
-    /// <summary>Takes what has come, on the loop's thread.</summary>
+    /// <summary>Handles the epoll events of this connection. This method runs on the event loop thread.</summary>
     public void Ready(uint events)
     {
         const uint errors = 0x018;
@@ -104,7 +105,8 @@ internal sealed class RespConnection : IConnection
         return true;
     }
 
-    // The answers of one call: of a get one; of a write, where replicas are waited for, a second one with their number.
+    // Matches a reply to the oldest in-flight call. A write that is followed by WAIT has a second reply, which contains the
+    // number of replicas.
     private void Take(in ReplyHead reply)
     {
         var call = _underWay.Peek();
@@ -134,7 +136,7 @@ internal sealed class RespConnection : IConnection
                 return;
             }
             if (error != SocketError.Success)
-                return; // reading says so too
+                return; // The next read reports the same socket error and fails the pending calls.
         }
         _commands.Clear();
         _sent = 0;

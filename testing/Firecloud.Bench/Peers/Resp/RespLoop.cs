@@ -7,8 +7,8 @@ using Firecloud.Bench.Load;
 namespace Firecloud.Bench.Peers.Resp;
 
 /// <summary>
-/// One thread that serves all connections by epoll(7), as redis-benchmark does: the client takes as little as possible of the
-/// cores that the servers need too. Linux only.
+/// A single-threaded epoll(7) event loop for all connections, like that of redis-benchmark. The loop minimizes client CPU usage
+/// because the servers share the same cores. This class requires Linux.
 /// </summary>
 internal sealed class RespLoop : IDisposable
 {
@@ -19,7 +19,7 @@ internal sealed class RespLoop : IDisposable
     private const uint In = 0x001;
     private const uint Out = 0x004;
 
-    // struct epoll_event is packed on x86-64 alone.
+    // struct epoll_event is packed only on x86-64.
     private static readonly int EventSize = RuntimeInformation.ProcessArchitecture == Architecture.X64 ? 12 : 16;
 
     private readonly int _epoll = Create(0);
@@ -35,11 +35,11 @@ internal sealed class RespLoop : IDisposable
         _thread.Start();
     }
 
-    /// <summary>Opens connections, spread over some ports of this machine.</summary>
+    /// <summary>Opens connections that are distributed over the given local ports.</summary>
     public IReadOnlyList<IConnection> Connect(int connections, int[] ports, RespDialect dialect, Dataset data) =>
         [.. Enumerable.Range(0, connections).Select(i => new RespConnection(this, ports[i % ports.Length], dialect, data))];
 
-    /// <summary>True on the loop's own thread.</summary>
+    /// <summary>Gets a value indicating whether the current thread is the event loop thread.</summary>
     public bool IsCurrent => Environment.CurrentManagedThreadId == _thread.ManagedThreadId;
 
     public void Register(RespConnection connection)
@@ -50,7 +50,7 @@ internal sealed class RespLoop : IDisposable
 
     public void Forget(RespConnection connection) => _connections.TryRemove(connection.Handle, out _);
 
-    /// <summary>Asks to be told when there is room to send again, or not any more.</summary>
+    /// <summary>Enables or disables the notification that a connection's socket is writable.</summary>
     public void WantRoom(RespConnection connection, bool want) => Set(Change, connection, want ? In | Out : In);
 
     public void Dispose()
@@ -88,7 +88,7 @@ internal sealed class RespLoop : IDisposable
             throw new Win32Exception();
     }
 
-    // LibraryImport would need unsafe code, which this project does without.
+    // DllImport is used because LibraryImport requires unsafe code, which this project does not enable.
     [DllImport("libc", EntryPoint = "epoll_create1", SetLastError = true)]
     private static extern int Create(int flags);
 
