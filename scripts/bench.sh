@@ -1,28 +1,29 @@
 #!/usr/bin/env bash
-# Measures, in one run on this machine; docs/benchmarks.md says what and shows figures. Ends with 2 on a wrong argument.
+# Runs a benchmark on this machine. docs/benchmarks.md describes the benchmarks and their results.
+# The exit code is 2 if an argument is invalid.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 cd "$root"
 
 usage() {
     cat <<'TEXT'
-usage: scripts/bench.sh --quick                     puts and gets beside etcd and Redis, in under five minutes; renews docs/benchmarks.md
-       scripts/bench.sh peers [--seconds S] [--rounds N] [--only A,B] [--out FOLDER]    the same and more loads: mixes, swaps, skew, sizes, rates
-       scripts/bench.sh versions COMMIT [--disk] [--starts N] [--rounds N]              this build beside an older commit's: has it become slower?
-       scripts/bench.sh telemetry [--disk] [--starts N] [--rounds N]                    what metrics, traces and the page cost
-       scripts/bench.sh targets [--only ROW,ROW] [--rounds N] [--seconds S]             what Firecloud is to reach: met or missed; --help names the rows
-       scripts/bench.sh growth [--minutes M] [--out FOLDER]                             over keys, clients and sizes, as plots; M for filling each store
-       scripts/bench.sh replace [--keys N] [--memory]                                   a dead node is replaced: how long it takes, and what clients notice
-       scripts/bench.sh clients [--callers N] [--rounds N]                              the client library beside StackExchange.Redis, at the same nodes
-       scripts/bench.sh watch [--watchers N] [--rate N] [--keys N] [--clients N]        what watching keys costs: processors, memory, delay
-       scripts/bench.sh lane                                                            the most that one thread of an owner can do, without network and disk
-       scripts/bench.sh transport [--seconds S] [--rounds N] [--pairs N] [--depth N] [--datagram BYTES]   messages: ours, Akka's TCP, plain datagrams
-       scripts/bench.sh loss [--seconds S]                                              puts while 5 % of the datagrams get lost
-       scripts/bench.sh overload [--seconds S]                                          puts of 64 KiB by more callers than are carried
-       scripts/bench.sh store [--keys N] [--bytes N] [--folder F]                       one store on disk: room, memory, opening, syncs
-       scripts/bench.sh durable [--seconds S]                                           puts of four nodes in memory and on disk
-Run it on an otherwise idle machine. --quick, peers, targets and growth compare with what is installed of Debian's etcd-server,
-redis-server and nats-server, and of garnet-server (dotnet tool install --global garnet-server).
+usage: scripts/bench.sh --quick                     compare puts and gets with etcd and Redis in under five minutes, and update docs/benchmarks.md
+       scripts/bench.sh peers [--seconds S] [--rounds N] [--only A,B] [--out FOLDER]    compare more workloads (mixed, compare-and-set, skewed, value sizes, fixed rates)
+       scripts/bench.sh versions COMMIT [--disk] [--starts N] [--rounds N]              compare this build with an older commit to detect regressions
+       scripts/bench.sh telemetry [--disk] [--starts N] [--rounds N]                    measure the overhead of metrics, tracing and the status page
+       scripts/bench.sh targets [--only ROW,ROW] [--rounds N] [--seconds S]             check the performance targets (--help lists the rows)
+       scripts/bench.sh growth [--minutes M] [--out FOLDER]                             plot scaling by keys, clients and value size (M minutes to fill each store)
+       scripts/bench.sh replace [--keys N] [--memory]                                   measure the duration and client impact of replacing a dead node
+       scripts/bench.sh clients [--callers N] [--rounds N]                              compare the client library with StackExchange.Redis on the same nodes
+       scripts/bench.sh watch [--watchers N] [--rate N] [--keys N] [--clients N]        measure the CPU usage, memory usage and latency of watches
+       scripts/bench.sh lane                                                            measure the peak throughput of one shard owner thread, without network or disk
+       scripts/bench.sh transport [--seconds S] [--rounds N] [--pairs N] [--depth N] [--datagram BYTES]   compare Firecloud's transport with Akka's TCP transport and raw UDP
+       scripts/bench.sh loss [--seconds S]                                              measure puts with 5% packet loss
+       scripts/bench.sh overload [--seconds S]                                          measure 64 KiB puts with more callers than the cluster can serve
+       scripts/bench.sh store [--keys N] [--bytes N] [--folder F]                       measure the disk usage, memory usage, open time and syncs of one store
+       scripts/bench.sh durable [--seconds S]                                           compare puts on four nodes with in-memory and on-disk storage
+Run benchmarks on an otherwise idle machine. --quick, peers, targets and growth compare Firecloud with each of these servers that is
+installed: etcd-server, redis-server and nats-server (Debian packages), and garnet-server (dotnet tool install --global garnet-server).
 TEXT
 }
 
@@ -30,18 +31,18 @@ case "${1:-}" in
     -h|--help) usage; exit 0 ;;
     --quick) shift; set -- peers --quick "$@" ;;
     transport|loss|overload|store|durable|watch|lane|peers|versions|telemetry|targets|growth|replace|clients) ;;
-    *) echo "'${1:-}' is not a measurement." >&2; usage >&2; exit 2 ;;
+    *) echo "'${1:-}' is not a known benchmark." >&2; usage >&2; exit 2 ;;
 esac
 
-need_sdk
+require_sdk
 case "$1" in
     peers|versions|telemetry|targets|growth|replace|clients|watch)
-        need_build
+        ensure_build
         export FIRECLOUD_DLL="$dll" ;;
 esac
 if [[ "$1" == versions ]]; then
-    [[ $# -ge 2 && "$2" != -* ]] || { echo "Name the commit to compare with: scripts/bench.sh versions COMMIT" >&2; exit 2; }
-    FIRECLOUD_DLL_BEFORE="$(older_build "$2")/Firecloud.Host.dll"
+    [[ $# -ge 2 && "$2" != -* ]] || { echo "Specify the commit to compare with: scripts/bench.sh versions COMMIT" >&2; exit 2; }
+    FIRECLOUD_DLL_BEFORE="$(build_of_commit "$2")/Firecloud.Host.dll"
     export FIRECLOUD_DLL_BEFORE
     shift 2
     set -- versions "$@"
@@ -50,6 +51,6 @@ build=$(dotnet build testing/Firecloud.Bench -c Release -v q -nologo 2>&1) || { 
 FIRECLOUD_COMMIT="$(git rev-parse --short HEAD 2>/dev/null || echo unknown)"
 export FIRECLOUD_COMMIT
 echo "commit $FIRECLOUD_COMMIT, $(uname -sm), $(nproc) cores"
-# What idle watchers cost is far less than what .NET spends on compiling again in a process' first minutes.
+# Disable tiered compilation, because recompilation in the first minutes of a process uses far more CPU than idle watchers do.
 if [[ "$1" == watch ]]; then export DOTNET_TieredCompilation=0 DOTNET_ReadyToRun=0; fi
 exec dotnet testing/Firecloud.Bench/bin/Release/net10.0/Firecloud.Bench.dll "$@"

@@ -1,4 +1,4 @@
-# common.sh - what the other scripts share; read with `source`.
+# Variables and functions that the other scripts share. Load this file with `source`.
 root="$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)"
 source "$root/scripts/config.sh"
 read -r -a servers <<< "${FIRECLOUD_SERVERS//,/ }"
@@ -8,14 +8,14 @@ read -r -a http_ports <<< "${FIRECLOUD_HTTP_PORTS//,/ }"
 dll="${FIRECLOUD_DLL:-$root/Firecloud.Host/bin/ready/Firecloud.Host.dll}"
 export DOTNET_NOLOGO=1 DOTNET_CLI_TELEMETRY_OPTOUT=1
 
-say() { printf '%s\n' "$*"; }
+print_line() { printf '%s\n' "$*"; }
 
 fail() {
     printf '%s: %s\n' "$(basename "$0")" "$*" >&2
     exit 1
 }
 
-need_sdk() {
+require_sdk() {
     if ! command -v dotnet > /dev/null; then
         fail "dotnet is not in PATH. Install the .NET SDK 10: https://dotnet.microsoft.com/download/dotnet/10.0"
     fi
@@ -24,69 +24,69 @@ need_sdk() {
     fi
 }
 
-# Builds Firecloud.Host unless it is newer than every source. FIRECLOUD_DLL names another build to use as it is.
-need_build() {
-    local ready="$root/Firecloud.Host/bin/ready" log
-    local stamp="$ready/built"
+# Builds Firecloud.Host if any source file is newer than the last build. If FIRECLOUD_DLL is set, that build is used instead.
+ensure_build() {
+    local output="$root/Firecloud.Host/bin/ready" log
+    local stamp="$output/built"
     if [[ -n "${FIRECLOUD_DLL:-}" ]]; then
         [[ -f "$dll" ]] || fail "FIRECLOUD_DLL is $dll, which does not exist."
         return
     fi
     if [[ -f "$dll" && -f "$stamp" && -z "$(newer_sources "$stamp")" ]]; then return; fi
-    need_sdk
-    say "Building Firecloud (once; about a minute) …" >&2
+    require_sdk
+    print_line "Building Firecloud (this takes about a minute and is repeated only after source changes)..." >&2
     log="$(mktemp)"
-    rm -rf "$ready"
-    if ! build_ready "$root/Firecloud.Host" "$ready" > "$log" 2>&1; then
+    rm -rf "$output"
+    if ! publish_precompiled "$root/Firecloud.Host" "$output" > "$log" 2>&1; then
         cat "$log" >&2
         rm -f "$log"
-        fail "The build failed; see above."
+        fail "The build failed. See the errors above."
     fi
-    grep -x "$not_ready" "$log" >&2 || true
+    grep -x "$no_ready_to_run_warning" "$log" >&2 || true
     rm -f "$log"
-    end_compiler
+    stop_compiler_server
     touch "$stamp"
 }
 
-not_ready="The native compiler can't be had from NuGet: nodes are slower in their first half minute."
+no_ready_to_run_warning="The ReadyToRun compiler could not be restored from NuGet, so nodes will be slower for their first 30 seconds."
 
-# The compiler's server works on for a while after a build, up to a minute, on a core that is then missing.
-end_compiler() { dotnet build-server shutdown --vbcscompiler > /dev/null 2>&1 < /dev/null || true; }
+# Stops the compiler server, which would otherwise keep a CPU core busy for up to a minute after a build.
+stop_compiler_server() { dotnet build-server shutdown --vbcscompiler > /dev/null 2>&1 < /dev/null || true; }
 
-# build_ready PROJECT FOLDER - a Release build, compiled ahead for this machine: a node would else spend its first half minute on that.
-# Where NuGet does not give the compiler, a plain one.
-build_ready() {
-    local how=(dotnet publish "$1" -c Release --no-self-contained -v q --nologo -p:RunAnalyzers=false -o "$2")
-    # Not --use-current-runtime: that is known too late for the lock files to keep out of it.
-    "${how[@]}" -r "$(dotnet --info | sed -n 's/^ *RID: *//p')" -p:PublishReadyToRun=true < /dev/null && return
-    say "$not_ready"
+# publish_precompiled PROJECT DIRECTORY publishes a Release build that is precompiled (ReadyToRun) for this machine, so that a node does not
+# spend its first 30 seconds on JIT compilation. If the ReadyToRun compiler cannot be restored, it publishes a regular build.
+publish_precompiled() {
+    local publish=(dotnet publish "$1" -c Release --no-self-contained -v q --nologo -p:RunAnalyzers=false -o "$2")
+    # Pass the runtime with -r, because --use-current-runtime is resolved too late for Directory.Build.props to redirect the lock files.
+    "${publish[@]}" -r "$(dotnet --info | sed -n 's/^ *RID: *//p')" -p:PublishReadyToRun=true < /dev/null && return
+    print_line "$no_ready_to_run_warning"
     rm -rf "$2"
-    "${how[@]}" < /dev/null
+    "${publish[@]}" < /dev/null
 }
 
-# Prints the folder with Firecloud.Host of another commit; builds it there where it is missing.
-older_build() {
-    local commit older folder
+# Prints the directory that contains the Firecloud.Host build of the given commit. The commit is built first if necessary.
+build_of_commit() {
+    local commit older work_dir
     commit="$(git -C "$root" rev-parse --short=12 --verify --quiet "$1^{commit}")" \
-        || fail "There is no commit $1 here; a shallow clone lacks it: git fetch --unshallow."
+        || fail "Commit $1 was not found. If this is a shallow clone, run 'git fetch --unshallow'."
     older="$root/.firecloud/older/$commit-ready"
     if [[ ! -f "$older/Firecloud.Host.dll" ]]; then
-        need_sdk
-        # Beside the repository, so that nothing of its settings is used; a build that was cut short leaves nothing under the name.
-        folder="$(mktemp -d)"
-        git -C "$root" archive "$commit" | tar -x -C "$folder"
-        build_ready "$folder/Firecloud.Host" "$folder/out" >&2 || true
-        if [[ ! -f "$folder/out/Firecloud.Host.dll" ]]; then
-            rm -rf "$folder"
-            fail "Commit $commit can't be built here."
+        require_sdk
+        # Build outside the repository, so that the current MSBuild settings do not apply and an interrupted build is never cached.
+        work_dir="$(mktemp -d)"
+        git -C "$root" archive "$commit" | tar -x -C "$work_dir"
+        publish_precompiled "$work_dir/Firecloud.Host" "$work_dir/out" >&2 || true
+        if [[ ! -f "$work_dir/out/Firecloud.Host.dll" ]]; then
+            rm -rf "$work_dir"
+            fail "Commit $commit could not be built on this machine."
         fi
         mkdir -p "$(dirname "$older")"
         rm -rf "$older" "$older.new"
-        cp -r "$folder/out" "$older.new"
+        cp -r "$work_dir/out" "$older.new"
         mv "$older.new" "$older"
-        rm -rf "$folder"
+        rm -rf "$work_dir"
     fi
-    say "$older"
+    print_line "$older"
 }
 
 newer_sources() {
@@ -94,27 +94,29 @@ newer_sources() {
         \( -name bin -o -name obj -o -name Native \) -prune -o -type f -newer "$1" -print | head -n 1
 }
 
-# INDEX for INDEX or host:port, or a sentence on what is wrong.
+# Prints the index of the server that is given as INDEX or host:port. Fails if there is no such server.
 index_of() {
     local i last=$((${#servers[@]} - 1))
     for i in "${!servers[@]}"; do
         if [[ "$1" == "$i" || "$1" == "${servers[$i]}" ]]; then
-            say "$i"
+            print_line "$i"
             return
         fi
     done
-    fail "There is no server $1. Say 0 to $last, or one of: ${servers[*]} (scripts/config.sh)."
+    fail "There is no server $1. Specify an index from 0 to $last, or one of these addresses: ${servers[*]} (see scripts/config.sh)."
 }
 
-# Whether a server's host is this machine. FIRECLOUD_HERE names the INDEX that a script was sent here for over ssh.
-is_here() {
+# Succeeds if the server with the given index runs on this machine. When a script is invoked over ssh, FIRECLOUD_HERE holds the index
+# of the local server.
+is_local_server() {
     local host="${servers[$1]%:*}"
     [[ "${FIRECLOUD_HERE:-}" == "$1" || "$host" == localhost || "$host" == 127.* || "$host" == "$(hostname)" ]] && return
     [[ " $(hostname -I 2> /dev/null || true) " == *" $host "* ]]
 }
 
-# Runs one of these scripts on the machine of a server: there INDEX, host and folder are the same, see config.sh.
-run_there() {
+# run_remote INDEX COMMAND... runs a script on the server's machine over ssh. The script runs in FIRECLOUD_REMOTE_FOLDER with the same
+# server list (see config.sh).
+run_remote() {
     local index="$1" command
     shift
     printf -v command '%q ' env FIRECLOUD_HERE="$index" FIRECLOUD_SERVERS="${servers[*]}" FIRECLOUD_VOTES="${votes[*]}" \
@@ -122,12 +124,12 @@ run_there() {
     ssh -n -o BatchMode=yes "${servers[$index]%:*}" "cd $(printf %q "$FIRECLOUD_REMOTE_FOLDER") && $command"
 }
 
-config_of() { say "$FIRECLOUD_STATE/node-$1.conf"; }
-data_of() { say "$FIRECLOUD_STATE/data/node-$1"; }
-log_of() { say "$FIRECLOUD_STATE/node-$1.log"; }
-pid_file() { say "$FIRECLOUD_STATE/node-$1.pid"; }
+config_file() { print_line "$FIRECLOUD_STATE/node-$1.conf"; }
+data_dir() { print_line "$FIRECLOUD_STATE/data/node-$1"; }
+log_file() { print_line "$FIRECLOUD_STATE/node-$1.log"; }
+pid_file() { print_line "$FIRECLOUD_STATE/node-$1.pid"; }
 
-# The process id of a running server; nothing when it does not run, or when another process has got its id.
+# Prints the process ID of a running server. Prints nothing if the server is not running or another process has reused its ID.
 pid_of() {
     local pid command=""
     pid="$(cat "$(pid_file "$1")" 2> /dev/null || true)"
@@ -137,7 +139,7 @@ pid_of() {
     else
         command="$(ps -o command= -p "$pid" 2> /dev/null || true)"
     fi
-    [[ "$command" != *"Firecloud.Host.dll --config $(config_of "$1")"* ]] || say "$pid"
+    [[ "$command" != *"Firecloud.Host.dll --config $(config_file "$1")"* ]] || print_line "$pid"
 }
 
 # Runs one client command against the configured servers.

@@ -1,38 +1,39 @@
 #!/usr/bin/env bash
-# kill.sh [-9] [INDEX] - ends the servers of config.sh, or the one with this INDEX. They leave in good order; with -9 they are
-# killed on the spot, as a crash would.
+# Usage: kill.sh [-9] [INDEX]
+# Stops all servers defined in config.sh, or only the server with the given INDEX. The servers shut down gracefully. With -9, they
+# are killed immediately, which simulates a crash.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
 signal=TERM
-patience=20   # seconds to leave
+timeout_seconds=20
 if [[ "${1:-}" == -9 ]]; then
     signal=KILL
     shift
 fi
-[[ $# -le 1 ]] || fail "Say kill.sh [-9] [INDEX]."
+[[ $# -le 1 ]] || fail "usage: scripts/kill.sh [-9] [INDEX]"
 index=""
 if [[ $# == 1 ]]; then index="$(index_of "$1")"; fi
 
-ending=()
+stopping=()
 for i in ${index:-"${!servers[@]}"}; do
-    if ! is_here "$i"; then
-        run_there "$i" scripts/kill.sh $([[ $signal == TERM ]] || say -9) "$i"
+    if ! is_local_server "$i"; then
+        run_remote "$i" scripts/kill.sh $([[ $signal == TERM ]] || print_line -9) "$i"
     elif [[ -z "$(pid_of "$i")" ]]; then
-        say "Server $i (${servers[$i]}) does not run."
+        print_line "Server $i (${servers[$i]}) is not running."
         rm -f "$(pid_file "$i")"
     else
         kill -s "$signal" "$(pid_of "$i")"
-        ending+=("$i")
+        stopping+=("$i")
     fi
 done
 
-end=$((SECONDS + patience))
-for i in "${ending[@]}"; do
+deadline=$((SECONDS + timeout_seconds))
+for i in "${stopping[@]}"; do
     while [[ -n "$(pid_of "$i")" ]]; do
-        if ((SECONDS > end)); then fail "Server $i still runs after $patience s; scripts/kill.sh -9 $i ends it on the spot."; fi
+        if ((SECONDS > deadline)); then fail "Server $i is still running after $timeout_seconds s. Run 'scripts/kill.sh -9 $i' to kill it."; fi
         sleep 0.1
     done
     rm -f "$(pid_file "$i")"
-    say "Server $i (${servers[$i]}) has ended."
+    print_line "Server $i (${servers[$i]}) has stopped."
 done

@@ -1,21 +1,22 @@
 #!/usr/bin/env bash
-# Runs four nodes in network namespaces of their own through scenarios of faults; docs/lab.md. Needs root, iproute2 and iptables.
-# Ends with 0 (all well), 1 (a history is not linearizable, or a node did not come back), 2 (wrong argument), 3 (a target was missed), 4 (namespaces are
-# not allowed here).
+# Runs fault-injection tests on four nodes, each in its own network namespace (see docs/lab.md). Requires root, iproute2 and iptables.
+# Exit codes: 0 success, 1 a history is not linearizable or a node did not recover, 2 invalid argument, 3 a target was missed,
+# 4 network namespaces or required programs are unavailable.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
 usage() {
     cat <<'TEXT'
 usage: scripts/lab.sh [all|short|NAME …] [--peer etcd] [--members 3|4] [--seconds N] [--seed N] [--settings FILE] [--out FOLDER]
-       scripts/lab.sh list                  the scenarios, a line each
-       scripts/lab.sh compare FOLDER …      tables of earlier runs side by side
---seconds: every scenario lasts N seconds, its times in proportion. --settings: HOCON, for all nodes.
---out: for the table, one timeline per scenario, logs, results.json.
+       scripts/lab.sh list                  list the scenarios
+       scripts/lab.sh compare FOLDER …      compare the results of earlier runs
+--seconds N      scale every scenario to last N seconds
+--settings FILE  apply the HOCON settings in FILE to all nodes
+--out FOLDER     write the result table, one timeline per scenario, the logs and results.json to FOLDER
 TEXT
 }
 
-refuse() {
+exit_with_error() {
     echo "$1" >&2
     exit "${2:-2}"
 }
@@ -24,16 +25,16 @@ for argument in "$@"; do
     case "$argument" in
         -h|--help) usage; exit 0 ;;
         etcd)
-            command -v etcd > /dev/null || refuse "etcd is not installed; as root: apt-get install etcd-server" 4 ;;
+            command -v etcd > /dev/null || exit_with_error "etcd is not installed. To install it, run as root: apt-get install etcd-server" 4 ;;
     esac
 done
 for program in ip iptables-restore; do
     [ "${1:-}" = list ] || [ "${1:-}" = compare ] || PATH="$PATH:/usr/sbin:/sbin" command -v $program > /dev/null \
-        || refuse "$program is not installed; as root: apt-get install iproute2 iptables" 4
+        || exit_with_error "$program is not installed. To install it, run as root: apt-get install iproute2 iptables" 4
 done
 
 source scripts/common.sh
-need_build # what launch.sh runs: a node that must compile first is slow when it starts
+ensure_build # Use the same precompiled build as launch.sh, because JIT compilation would slow down starting nodes.
 export FIRECLOUD_DLL="$dll"
 build=$(dotnet build testing/Firecloud.Lab -c Release -v q -nologo 2>&1) || { echo "$build" >&2; exit 2; }
 echo "commit $(git rev-parse --short HEAD 2>/dev/null || echo unknown), $(uname -sm)"

@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# pack.sh FOLDER - builds the packages of Firecloud, and the tool, into a folder. `dotnet add package --source FOLDER` takes them from there.
+# Usage: pack.sh DIRECTORY
+# Builds the Firecloud NuGet packages, including the command-line tool, into DIRECTORY.
+# To use a package, run `dotnet add package NAME --source DIRECTORY`.
 set -euo pipefail
 source "$(dirname "${BASH_SOURCE[0]}")/common.sh"
 
-[[ $# == 1 && "$1" != -* ]] || fail "usage: scripts/pack.sh FOLDER"
-folder="$(realpath -m "$1")"
-need_sdk
+[[ $# == 1 && "$1" != -* ]] || fail "usage: scripts/pack.sh DIRECTORY"
+output="$(realpath -m "$1")"
+require_sdk
 cd "$root"
-dotnet pack Firecloud.sln -c Release -o "$folder" -p:ContinuousIntegrationBuild=true -v q --nologo < /dev/null
-ls "$folder"/*.nupkg
+dotnet pack Firecloud.sln -c Release -o "$output" -p:ContinuousIntegrationBuild=true -v q --nologo < /dev/null
+ls "$output"/*.nupkg

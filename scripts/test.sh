@@ -34,7 +34,7 @@ finish() {
     local line="$passed passed, $failed failed"
     if ((skipped > 0)); then line+=", $skipped skipped"; fi
     step "Finished"
-    say "$line"
+    print_line "$line"
     exit $((failed > 0 || passed == 0))
 }
 
@@ -42,7 +42,7 @@ finish() {
 missing_packages() {
     local program packages
     while read -r program packages; do
-        PATH="$PATH:/usr/sbin:/sbin" command -v "$program" > /dev/null || say "$packages"
+        PATH="$PATH:/usr/sbin:/sbin" command -v "$program" > /dev/null || print_line "$packages"
     done <<'TABLE'
 python3 python3
 redis-server redis-server
@@ -58,8 +58,8 @@ podman-compose podman podman-compose netavark aardvark-dns
 runc runc
 docker-registry docker-registry
 TABLE
-    /usr/bin/python3 -c "import redis" 2> /dev/null || say python3-redis
-    compgen -G "/usr/share/fonts/*/*" > /dev/null || say fonts-liberation
+    /usr/bin/python3 -c "import redis" 2> /dev/null || print_line python3-redis
+    compgen -G "/usr/share/fonts/*/*" > /dev/null || print_line fonts-liberation
 }
 
 # RUNLEVEL=1 prevents a package from starting its service.
@@ -70,18 +70,18 @@ install_packages() {
     read -r -a packages <<< "$(missing_packages | xargs)"
     if ((${#packages[@]} == 0)); then return; fi
     if [[ "$(id -u)" == 0 ]] && command -v apt-get > /dev/null; then
-        say "Installing ${packages[*]}."
+        print_line "Installing ${packages[*]}."
         { apt_install "${packages[@]}" || { apt-get update -q && apt_install "${packages[@]}"; }; } > "$log" 2>&1 && return
         tail -n 3 "$log"
     fi
-    say "These Debian packages could not be installed, so the tests that need them will fail or be skipped: ${packages[*]}"
+    print_line "These Debian packages could not be installed, so the tests that need them will fail or be skipped: ${packages[*]}"
 }
 
 # The C library is not part of the solution, so the solution build does not download its compiler.
 restore_native_compiler() {
     dotnet restore Firecloud.Client/Native/lib739kv.csproj -v q --nologo < /dev/null > "$results/restore" 2>&1 && return
     tail -n 3 "$results/restore"
-    say "The Native AOT compiler could not be restored from NuGet, so the tests of the C library may be skipped."
+    print_line "The Native AOT compiler could not be restored from NuGet, so the tests of the C library may be skipped."
 }
 
 # The formatting check counts as one test.
@@ -89,13 +89,13 @@ check_formatting() {
     local log="$results/format"
     if ! dotnet tool restore > "$log" 2>&1 < /dev/null; then
         tail -n 3 "$log"
-        say "CSharpier could not be restored from NuGet, so the formatting check is skipped."
+        print_line "CSharpier could not be restored from NuGet, so the formatting check is skipped."
         skipped=$((skipped + 1))
     elif dotnet csharpier check . > "$log" 2>&1 < /dev/null; then
         passed=$((passed + 1))
     else
         head -n 20 "$log"
-        say "Some files are not formatted. Run \`dotnet csharpier format .\` to fix them."
+        print_line "Some files are not formatted. Run \`dotnet csharpier format .\` to fix them."
         failed=$((failed + 1))
     fi
 }
@@ -110,7 +110,7 @@ run_tests() {
         --results-directory "$results/$name" --logger "trx;LogFileName=results.trx" \
         --logger "console;verbosity=${FIRECLOUD_TEST_VERBOSITY:-minimal}" \
         --blame-hang-timeout 15m --blame-hang-dump-type none < /dev/null || code=$?
-    say "$code" > "$results/$name.code"
+    print_line "$code" > "$results/$name.code"
 }
 
 # Adds the results of one run to the totals. A run that crashed or found no tests counts as a failure.
@@ -124,10 +124,10 @@ count_results() {
     failed=$((failed + executed - ok))
     skipped=$((skipped + total - executed))
     if ((total == 0)); then
-        say "$name: no test ran."
+        print_line "$name: no test ran."
         failed=$((failed + 1))
     elif ((code != 0 && executed == ok)); then
-        say "$name: no test failed, but the run exited with code $code. This counts as a failure."
+        print_line "$name: no test failed, but the run exited with code $code. This counts as a failure."
         failed=$((failed + 1))
     fi
 }
@@ -135,14 +135,14 @@ count_results() {
 # These settings speed up the compiler. testing/tests.runsettings explains them and applies them to the tests.
 export DOTNET_TieredPGO=0 DOTNET_TC_CallCountThreshold=400
 
-need_sdk
+require_sdk
 if [[ -n "$integration" ]]; then
     install_packages &
     installer=$!
 fi
 step "Build"
 if ! dotnet build Firecloud.sln -c Release -v q --nologo < /dev/null; then
-    say "The build failed; see the errors above."
+    print_line "The build failed; see the errors above."
     failed=1
     wait
     finish
@@ -160,9 +160,9 @@ if [[ -n "$integration" ]]; then
     step "Precompiled host"
     restore_native_compiler
     # A precompiled node starts in half the time.
-    if (need_build); then export FIRECLOUD_DLL="$dll"; fi
+    if (ensure_build); then export FIRECLOUD_DLL="$dll"; fi
 fi
-end_compiler
+stop_compiler_server
 step "Firecloud.Tests"
 run_tests unit Firecloud.Tests "$foreground"
 count_results unit
@@ -171,7 +171,7 @@ if [[ -n "$integration" ]]; then
     step "Firecloud.IntegrationTests"
     run_tests integration Firecloud.IntegrationTests "$foreground"
     count_results integration
-    end_compiler
+    stop_compiler_server
 fi
 step "Model checker"
 wait
