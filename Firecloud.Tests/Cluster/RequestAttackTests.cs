@@ -12,6 +12,8 @@ using Xunit;
 
 namespace Firecloud.Tests.Cluster;
 
+// The flood test requires responses within the request timeout while an attacker uses the CPU, so no other test may run with it.
+[Collection("Exclusive")]
 public sealed class RequestAttackTests
 {
     private const string Settings =
